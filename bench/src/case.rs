@@ -117,12 +117,12 @@ pub(crate) enum TargetNode {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Contender {
+pub(crate) struct ServerUnderTest {
     pub(crate) kind: ServerKind,
     pub(crate) ask: TargetNode,
 }
 
-impl Contender {
+impl ServerUnderTest {
     const fn new(kind: ServerKind, ask: TargetNode) -> Self {
         Self { kind, ask }
     }
@@ -132,7 +132,7 @@ impl Contender {
     }
 }
 
-impl fmt::Display for Contender {
+impl fmt::Display for ServerUnderTest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.kind.name())?;
         match (self.kind.nodes(), self.ask) {
@@ -149,7 +149,7 @@ pub(crate) struct Case {
     pub(crate) work: Workload,
     pub(crate) connections: usize,
     pub(crate) pipeline: usize,
-    pub(crate) contenders: Vec<Contender>,
+    pub(crate) contenders: Vec<ServerUnderTest>,
 }
 
 impl Case {
@@ -161,12 +161,12 @@ impl Case {
 
     /// True for the cases of `--only peers`.
     pub(crate) fn is_beside_peers(&self) -> bool {
-        self.contenders.contains(&Contender::leader(ServerKind::Valkey3))
+        self.contenders.contains(&ServerUnderTest::leader(ServerKind::Valkey3))
     }
 
     /// The contender whose CPU time per operation counts as 1.0 for `contender`.
-    pub(crate) fn baseline(&self, contender: Contender) -> Contender {
-        Contender::leader(match (self.work, contender.kind.nodes()) {
+    pub(crate) fn baseline(&self, contender: ServerUnderTest) -> ServerUnderTest {
+        ServerUnderTest::leader(match (self.work, contender.kind.nodes()) {
             _ if self.is_beside_peers() => ServerKind::Valkey3,
             (Workload::Get, _) => ServerKind::RedisNone,
             (Workload::GetTls | Workload::GetOpenssl, 1) => ServerKind::Quorate1,
@@ -184,53 +184,53 @@ impl fmt::Display for Case {
     }
 }
 
-const SET: &[Contender] = &[
-    Contender::leader(ServerKind::RedisNone),
-    Contender::leader(ServerKind::RedisAlways),
-    Contender::leader(ServerKind::Quorate1),
-    Contender::leader(ServerKind::Quorate3),
-    Contender::leader(ServerKind::Quorate3Secret),
-    Contender::new(ServerKind::Quorate3, TargetNode::Follower),
+const SET: &[ServerUnderTest] = &[
+    ServerUnderTest::leader(ServerKind::RedisNone),
+    ServerUnderTest::leader(ServerKind::RedisAlways),
+    ServerUnderTest::leader(ServerKind::Quorate1),
+    ServerUnderTest::leader(ServerKind::Quorate3),
+    ServerUnderTest::leader(ServerKind::Quorate3Secret),
+    ServerUnderTest::new(ServerKind::Quorate3, TargetNode::Follower),
 ];
 
-const GET: &[Contender] = &[
-    Contender::leader(ServerKind::RedisNone),
-    Contender::leader(ServerKind::Quorate1),
-    Contender::leader(ServerKind::Quorate3),
-    Contender::leader(ServerKind::Quorate3Secret),
-    Contender::new(ServerKind::Quorate3, TargetNode::Follower),
-    Contender::leader(ServerKind::Quorate3Lease),
+const GET: &[ServerUnderTest] = &[
+    ServerUnderTest::leader(ServerKind::RedisNone),
+    ServerUnderTest::leader(ServerKind::Quorate1),
+    ServerUnderTest::leader(ServerKind::Quorate3),
+    ServerUnderTest::leader(ServerKind::Quorate3Secret),
+    ServerUnderTest::new(ServerKind::Quorate3, TargetNode::Follower),
+    ServerUnderTest::leader(ServerKind::Quorate3Lease),
 ];
 
-const TYPES: &[Contender] = &[
-    Contender::leader(ServerKind::RedisAlways),
-    Contender::leader(ServerKind::Quorate1),
-    Contender::leader(ServerKind::Quorate3),
+const TYPES: &[ServerUnderTest] = &[
+    ServerUnderTest::leader(ServerKind::RedisAlways),
+    ServerUnderTest::leader(ServerKind::Quorate1),
+    ServerUnderTest::leader(ServerKind::Quorate3),
 ];
 
 /// The alternatives that users would run, and Quorate in one zone and in three zones.
-const PEERS: &[Contender] = &[
-    Contender::leader(ServerKind::RedisAlways),
-    Contender::leader(ServerKind::Valkey1),
-    Contender::leader(ServerKind::Redis3),
-    Contender::leader(ServerKind::Valkey3),
-    Contender::leader(ServerKind::Quorate3),
-    Contender::leader(ServerKind::Quorate3Apart),
-    Contender::new(ServerKind::Quorate3Apart, TargetNode::Follower),
+const PEERS: &[ServerUnderTest] = &[
+    ServerUnderTest::leader(ServerKind::RedisAlways),
+    ServerUnderTest::leader(ServerKind::Valkey1),
+    ServerUnderTest::leader(ServerKind::Redis3),
+    ServerUnderTest::leader(ServerKind::Valkey3),
+    ServerUnderTest::leader(ServerKind::Quorate3),
+    ServerUnderTest::leader(ServerKind::Quorate3Apart),
+    ServerUnderTest::new(ServerKind::Quorate3Apart, TargetNode::Follower),
 ];
 
-const TLS: &[Contender] = &[
-    Contender::leader(ServerKind::Quorate1),
-    Contender::leader(ServerKind::Quorate1Tls),
-    Contender::leader(ServerKind::Quorate3),
-    Contender::leader(ServerKind::Quorate3Tls),
+const TLS: &[ServerUnderTest] = &[
+    ServerUnderTest::leader(ServerKind::Quorate1),
+    ServerUnderTest::leader(ServerKind::Quorate1Tls),
+    ServerUnderTest::leader(ServerKind::Quorate3),
+    ServerUnderTest::leader(ServerKind::Quorate3Tls),
 ];
 
-const HTTP: &[Contender] = &[
-    Contender::leader(ServerKind::Etcd1),
-    Contender::leader(ServerKind::Quorate1),
-    Contender::leader(ServerKind::Etcd3),
-    Contender::leader(ServerKind::Quorate3),
+const HTTP: &[ServerUnderTest] = &[
+    ServerUnderTest::leader(ServerKind::Etcd1),
+    ServerUnderTest::leader(ServerKind::Quorate1),
+    ServerUnderTest::leader(ServerKind::Etcd3),
+    ServerUnderTest::leader(ServerKind::Quorate3),
 ];
 
 /// Pairs of connection count and pipeline depth.
@@ -267,7 +267,7 @@ const QUICK_HTTP: &[(usize, usize)] = &[(50, 1)];
 
 pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
     let mut cases = Vec::new();
-    let mut add = |work, contenders: &[Contender], full, quick| {
+    let mut add = |work, contenders: &[ServerUnderTest], full, quick| {
         for &(connections, pipeline) in if flags.quick { quick } else { full } {
             let contenders = contenders.to_vec();
             cases.push(Case { work, connections, pipeline, contenders });
@@ -288,8 +288,8 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         }
     }
     if flags.peers {
-        let with_lease = [PEERS, &[Contender::leader(ServerKind::Quorate3Lease)]].concat();
-        let with_waitaof = [PEERS, &[Contender::leader(ServerKind::Valkey3Waitaof)]].concat();
+        let with_lease = [PEERS, &[ServerUnderTest::leader(ServerKind::Quorate3Lease)]].concat();
+        let with_waitaof = [PEERS, &[ServerUnderTest::leader(ServerKind::Valkey3Waitaof)]].concat();
         add(Workload::Set, &with_waitaof, PEER_CELLS, PEER_CELLS);
         add(Workload::Get, &with_lease, PEER_CELLS, PEER_CELLS);
         add(Workload::Limit, &with_waitaof, PEER_CELLS, PEER_CELLS);
@@ -314,16 +314,16 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
     }
     if !flags.cases.is_empty() {
         cases.retain(|case| flags.cases.iter().any(|part| case.to_string().contains(part)));
-        let ours = Contender::leader(ServerKind::Quorate3);
+        let ours = ServerUnderTest::leader(ServerKind::Quorate3);
         for case in cases.iter_mut().filter(|case| !case.work.compares_tls()) {
             let baseline = case.baseline(ours);
             case.contenders.retain(|contender| [baseline, ours].contains(contender));
         }
     }
     if flags.before.is_some() {
-        cases
-            .iter_mut()
-            .for_each(|case| case.contenders.push(Contender::leader(ServerKind::Quorate3Before)));
+        cases.iter_mut().for_each(|case| {
+            case.contenders.push(ServerUnderTest::leader(ServerKind::Quorate3Before))
+        });
     }
     cases
 }

@@ -16,7 +16,7 @@ use crate::child::Server;
 use crate::fault::BenchError;
 use crate::flags::Flags;
 use crate::place::TempDir;
-use crate::tools::Tools;
+use crate::tools::Binaries;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
@@ -162,7 +162,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn start(
         kind: ServerKind,
-        tools: &Tools,
+        tools: &Binaries,
         dir: &Path,
         keys: u64,
     ) -> Result<Self, BenchError> {
@@ -257,7 +257,7 @@ pub(crate) struct ClusterSet {
 impl ClusterSet {
     pub(crate) fn start(
         cases: &[Case],
-        tools: &Tools,
+        tools: &Binaries,
         place: &TempDir,
         flags: &Flags,
     ) -> Result<Self, BenchError> {

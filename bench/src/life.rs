@@ -101,7 +101,7 @@ struct Cluster {
 }
 
 /// A cluster's measurements for the interval of one table row.
-struct Row {
+struct IntervalStats {
     cpu_us: f64,
     per_second: f64,
     resident_mib: u64,
@@ -119,7 +119,7 @@ impl Cluster {
         Ok(Self { nodes, connection, limiter, steps: 0 })
     }
 
-    fn live(&mut self, time: Duration) -> Result<Row, BenchError> {
+    fn live(&mut self, time: Duration) -> Result<IntervalStats, BenchError> {
         let pids: Vec<_> = self.nodes.iter().map(|node| node.server.pid()).collect();
         let before = pids.iter().map(|pid| meter::read(*pid)).collect::<Result<Vec<_>, _>>()?;
         let (began, mut commands) = (Instant::now(), 0);
@@ -137,7 +137,7 @@ impl Cluster {
             cpu += meter::read(pid)?.since(&before);
             resident_kib = resident_kib.max(meter::resident_kib(pid)?);
         }
-        Ok(Row {
+        Ok(IntervalStats {
             cpu_us: cpu.as_secs_f64() * 1e6 / commands as f64,
             per_second: commands as f64 / began.elapsed().as_secs_f64(),
             resident_mib: resident_kib / 1024,

@@ -100,6 +100,6 @@ fn run(flags: &Flags) -> Result<ExitCode, BenchError> {
     eprint!("{}", table::faults(&results));
     let verdicts = target::judge(&results);
     println!("{}", target::render(&verdicts));
-    let met = verdicts.iter().all(target::Verdict::is_met);
+    let met = verdicts.iter().all(target::TargetResult::is_met);
     Ok(if flags.check && !met { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

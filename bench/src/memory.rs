@@ -9,7 +9,7 @@ use crate::large::BATCH;
 use crate::meter;
 use crate::place::TempDir;
 use crate::resp::Connection;
-use crate::tools::Tools;
+use crate::tools::Binaries;
 
 /// Each row's name, the command that adds one item, and the size of the value that replaces `$`.
 /// `#` is replaced by a number that makes keys and names 16 bytes long.
@@ -25,7 +25,7 @@ const ROWS: &[(&str, &str, usize)] = &[
 ];
 
 /// Measures and prints the table.
-pub(crate) fn run(tools: &Tools, place: &TempDir, count: u64) -> Result<(), BenchError> {
+pub(crate) fn run(tools: &Binaries, place: &TempDir, count: u64) -> Result<(), BenchError> {
     println!("{:<28} {:>8} {:>8}", "bytes of memory per", "quorate", "redis");
     for (nth, (name, command, value_bytes)) in ROWS.iter().enumerate() {
         let command = command.replace('$', &"v".repeat(*value_bytes));

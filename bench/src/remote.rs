@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 
 use crate::fault::{BenchError, Context};
 use crate::redis_benchmark::LoadResult;
-use crate::resp_load::{self, Request, Run};
+use crate::resp_load::{self, Request, RunLimit};
 use crate::sample::median;
 use cluster::Cluster;
 use options::{HELP, Options};
@@ -22,7 +22,7 @@ use options::{HELP, Options};
 const CLEANUP_RETRIES: usize = 5;
 const CLEANUP_DELAY: Duration = Duration::from_secs(1);
 
-struct Comparison {
+struct RemoteBench {
     options: Options,
     runtime: Runtime,
     keys: Vec<String>,
@@ -41,7 +41,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> 
         runtime.block_on(cluster.locate(&keys)).context(&cluster.name)?;
     }
     eprintln!("writing {} keys with the prefix {prefix}", keys.len());
-    let comparison = Comparison { options, runtime, keys };
+    let comparison = RemoteBench { options, runtime, keys };
     let mut results = vec![comparison.rates().and_then(|()| comparison.failovers())];
     for cluster in &comparison.options.clusters {
         let advice = format!("{}: the cleanup failed, so delete {prefix}* yourself", cluster.name);
@@ -52,7 +52,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> 
     if faults.is_empty() { Ok(()) } else { Err(BenchError::new(faults.join("\n"))) }
 }
 
-impl Comparison {
+impl RemoteBench {
     fn rates(&self) -> Result<(), BenchError> {
         let Options { connections, threads, duration, .. } = self.options;
         for cluster in &self.options.clusters {
@@ -62,7 +62,7 @@ impl Comparison {
         println!("| case | cluster | ops/s | p50 ms | p99 ms |");
         println!("| --- | --- | ---: | ---: | ---: |");
         for (connections, pipeline) in [(1, 1), (connections, 1), (connections, 16)] {
-            let run = Run { connections, pipeline, threads, requests: u64::MAX, duration };
+            let run = RunLimit { connections, pipeline, threads, requests: u64::MAX, duration };
             self.case("SET", run, |cluster| Request::set(cluster.waitaof))?;
             self.case("GET", run, |_| Request::on_key("GET"))?;
         }
@@ -73,7 +73,7 @@ impl Comparison {
     fn case(
         &self,
         command: &str,
-        run: Run,
+        run: RunLimit,
         request: fn(&Cluster) -> Request,
     ) -> Result<(), BenchError> {
         let case = format!("{command} {}x{}", run.connections, run.pipeline);

@@ -142,7 +142,7 @@ pub(crate) fn runtime() -> Result<Runtime, BenchError> {
 
 /// A run, which ends after `requests` or after `duration`, whichever comes first.
 #[derive(Clone, Copy)]
-pub(crate) struct Run {
+pub(crate) struct RunLimit {
     pub(crate) connections: usize,
     pub(crate) pipeline: usize,
     pub(crate) threads: usize,
@@ -150,7 +150,7 @@ pub(crate) struct Run {
     pub(crate) duration: Duration,
 }
 
-impl Run {
+impl RunLimit {
     /// The run that redis-benchmark would perform for `load`.
     pub(crate) fn of(Load { connections, pipeline, requests, .. }: Load) -> Self {
         Self { connections, pipeline, threads: 1, requests, duration: Duration::MAX }
@@ -236,5 +236,5 @@ pub(crate) fn run_with_waitaof(load: Load) -> Result<LoadResult, BenchError> {
         _ => return Err(BenchError::new("only SET and EVALSHA are measured with WAITAOF")),
     };
     let partition = Partition { address: (Ipv4Addr::LOCALHOST, load.port).into(), keys };
-    Run::of(load).measure(&request, &[partition], &Credentials::default())
+    RunLimit::of(load).measure(&request, &[partition], &Credentials::default())
 }

@@ -4,7 +4,7 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::case::{Case, Contender, Workload};
+use crate::case::{Case, ServerUnderTest, Workload};
 use crate::counters;
 use crate::fault::{BenchError, Context};
 use crate::flags::Flags;
@@ -17,7 +17,7 @@ use crate::meter;
 use crate::redis_benchmark::{self, Load, LoadResult};
 use crate::resp_load;
 use crate::sample::Sample;
-use crate::tools::Tools;
+use crate::tools::Binaries;
 
 /// The number of attempts for a run during which the leader changes. Such a run measures neither a
 /// leader nor a follower.
@@ -40,23 +40,23 @@ const DURATION_MARGIN: f64 = 1.4;
 
 /// All runs of one contender, or the reason why there are none.
 #[derive(Debug)]
-pub(crate) struct Row {
-    pub(crate) contender: Contender,
+pub(crate) struct ContenderRuns {
+    pub(crate) contender: ServerUnderTest,
     pub(crate) samples: Result<Vec<Sample>, BenchError>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct CaseResult {
     pub(crate) case: Case,
-    pub(crate) rows: Vec<Row>,
+    pub(crate) rows: Vec<ContenderRuns>,
 }
 
 pub(crate) fn run(
     cases: &[Case],
     cluster_set: &mut ClusterSet,
-    tools: &Tools,
+    tools: &Binaries,
     flags: &Flags,
-) -> Result<Vec<Outcome>, BenchError> {
+) -> Result<Vec<CaseResult>, BenchError> {
     let mut outcomes = Vec::new();
     let is_large_form = |case: &Case| cases.iter().any(|small| case.is_large_form_of(small));
     for case in cases.iter().filter(|case| !is_large_form(case)) {
@@ -80,9 +80,9 @@ pub(crate) fn run(
 fn begin(
     case: &Case,
     cluster_set: &mut ClusterSet,
-    tools: &Tools,
+    tools: &Binaries,
     flags: &Flags,
-) -> (Outcome, Vec<u64>) {
+) -> (CaseResult, Vec<u64>) {
     let (mut rows, mut requests) = (Vec::new(), Vec::new());
     for &contender in &case.contenders {
         let found = match cluster_set.get(contender.kind) {
@@ -91,14 +91,14 @@ fn begin(
             None => Err(BenchError::new("not started")),
         };
         requests.push(found.as_ref().copied().unwrap_or(0));
-        rows.push(Row { contender, samples: found.map(|_| Vec::new()) });
+        rows.push(ContenderRuns { contender, samples: found.map(|_| Vec::new()) });
     }
-    (Outcome { case: case.clone(), rows }, requests)
+    (CaseResult { case: case.clone(), rows }, requests)
 }
 
 /// Adds a sample to each row.
 fn run_once(
-    outcome: &mut Outcome,
+    outcome: &mut CaseResult,
     requests: &mut [u64],
     cluster_set: &mut ClusterSet,
     flags: &Flags,
@@ -120,7 +120,7 @@ fn run_once(
 /// needs.
 fn warm_up(
     case: &Case,
-    contender: Contender,
+    contender: ServerUnderTest,
     fleet: &mut Cluster,
     flags: &Flags,
 ) -> Result<u64, BenchError> {
@@ -138,7 +138,7 @@ fn warm_up(
 /// Discards a run that is shorter than `--seconds`, and increases `requests` for the next runs.
 fn measure_long_enough(
     case: &Case,
-    contender: Contender,
+    contender: ServerUnderTest,
     fleet: &mut Cluster,
     requests: &mut u64,
     flags: &Flags,
@@ -162,7 +162,7 @@ fn measure_long_enough(
 
 fn measure(
     case: &Case,
-    contender: Contender,
+    contender: ServerUnderTest,
     fleet: &mut Cluster,
     requests: u64,
     flags: &Flags,

@@ -12,7 +12,7 @@ use crate::pairs::{self, Options};
 use crate::place::TempDir;
 use crate::redis_benchmark::{self, Load, LoadResult};
 use crate::resp_load::connection::Credentials;
-use crate::resp_load::{Request, Run};
+use crate::resp_load::{Request, RunLimit};
 use crate::sample::median;
 use crate::tools;
 
@@ -100,7 +100,7 @@ fn compare(
                 && let Some((peer, runs)) = peers.next()
             {
                 let (set, credentials) = (Request::set(None), Credentials::default());
-                let drive = || Run::of(load).measure(&set, &peer.partitions, &credentials);
+                let drive = || RunLimit::of(load).measure(&set, &peer.partitions, &credentials);
                 runs.push(measure(&peer.nodes, requests, drive)?);
             }
         }

@@ -3,8 +3,8 @@
 
 use std::fmt::Write as _;
 
-use crate::case::{Case, Contender};
-use crate::round::{Outcome, Row};
+use crate::case::{Case, ServerUnderTest};
+use crate::round::{CaseResult, ContenderRuns};
 use crate::sample::{Sample, median, spread};
 
 const HEADER: [&str; 12] = [
@@ -22,7 +22,7 @@ const HEADER: [&str; 12] = [
     "CPU ratio",
 ];
 
-pub(crate) fn render(outcomes: &[Outcome]) -> String {
+pub(crate) fn render(outcomes: &[CaseResult]) -> String {
     let mut lines = vec![HEADER.map(str::to_owned).to_vec()];
     for outcome in outcomes {
         for row in &outcome.rows {
@@ -57,7 +57,7 @@ fn padded(line: &[String], widths: &[usize]) -> String {
     text
 }
 
-fn cells(outcome: &Outcome, row: &Row) -> Vec<String> {
+fn cells(outcome: &CaseResult, row: &ContenderRuns) -> Vec<String> {
     let mut cells = vec![outcome.case.to_string(), row.contender.to_string()];
     let Ok(samples) = &row.samples else {
         cells.resize(HEADER.len(), "-".to_owned());
@@ -84,14 +84,14 @@ fn cells(outcome: &Outcome, row: &Row) -> Vec<String> {
 
 /// The CPU time per operation relative to the baseline in the same round; the median over all
 /// rounds.
-pub(crate) fn ratio(outcome: &Outcome, contender: Contender) -> Option<f64> {
+pub(crate) fn ratio(outcome: &CaseResult, contender: ServerUnderTest) -> Option<f64> {
     ratio_between((outcome, contender), (outcome, outcome.case.baseline(contender)))
 }
 
 /// The median ratio of the CPU time per operation between any two rows whose runs alternated.
 pub(crate) fn ratio_between(
-    one: (&Outcome, Contender),
-    base: (&Outcome, Contender),
+    one: (&CaseResult, ServerUnderTest),
+    base: (&CaseResult, ServerUnderTest),
 ) -> Option<f64> {
     let [samples, baseline] = [one, base].map(|(outcome, contender)| {
         let row = outcome.rows.iter().find(|row| row.contender == contender)?;
@@ -102,9 +102,9 @@ pub(crate) fn ratio_between(
 }
 
 /// The errors, with a line for each contender without results.
-pub(crate) fn faults(outcomes: &[Outcome]) -> String {
+pub(crate) fn faults(outcomes: &[CaseResult]) -> String {
     let mut text = String::new();
-    for Outcome { case, rows } in outcomes {
+    for CaseResult { case, rows } in outcomes {
         for row in rows {
             if let Err(fault) = &row.samples {
                 text.push_str(&fault_line(case, row.contender, &fault.to_string()));
@@ -114,6 +114,6 @@ pub(crate) fn faults(outcomes: &[Outcome]) -> String {
     text
 }
 
-fn fault_line(case: &Case, contender: Contender, fault: &str) -> String {
+fn fault_line(case: &Case, contender: ServerUnderTest, fault: &str) -> String {
     format!("no numbers for {case}, {contender}: {fault}\n")
 }

@@ -1,13 +1,13 @@
 //! Defines Quorate's performance targets and checks the results against them. A target limits the
 //! total CPU time per operation of all three nodes, relative to a baseline from the same run.
 
-use crate::case::{Contender, MORE_WORK, TYPE_WORK, TargetNode, Workload};
+use crate::case::{MORE_WORK, ServerUnderTest, TYPE_WORK, TargetNode, Workload};
 use crate::fleet::ServerKind;
-use crate::round::Outcome;
+use crate::round::CaseResult;
 use crate::table::{ratio, ratio_between};
 
 #[derive(Debug, Clone, Copy)]
-struct Target {
+struct PerfTarget {
     work: Workload,
     kind: ServerKind,
     connections: usize,
@@ -16,16 +16,28 @@ struct Target {
     is_beside_peers: bool,
 }
 
-const fn target(work: Workload, kind: ServerKind, cell: (usize, usize), ratio_max: f64) -> Target {
-    Target { work, kind, connections: cell.0, pipeline: cell.1, ratio_max, is_beside_peers: false }
+const fn target(
+    work: Workload,
+    kind: ServerKind,
+    cell: (usize, usize),
+    ratio_max: f64,
+) -> PerfTarget {
+    PerfTarget {
+        work,
+        kind,
+        connections: cell.0,
+        pipeline: cell.1,
+        ratio_max,
+        is_beside_peers: false,
+    }
 }
 
 /// Creates a target relative to Valkey with two replicas.
-const fn beside_peers(work: Workload, cell: (usize, usize), ratio_max: f64) -> Target {
-    Target { is_beside_peers: true, ..target(work, ServerKind::Quorate3, cell, ratio_max) }
+const fn beside_peers(work: Workload, cell: (usize, usize), ratio_max: f64) -> PerfTarget {
+    PerfTarget { is_beside_peers: true, ..target(work, ServerKind::Quorate3, cell, ratio_max) }
 }
 
-const TARGETS: &[Target] = &[
+const TARGETS: &[PerfTarget] = &[
     target(Workload::Set, ServerKind::Quorate3, (50, 1), 2.8),
     target(Workload::Set, ServerKind::Quorate3, (200, 1), 2.0),
     target(Workload::Set, ServerKind::Quorate3, (50, 16), 1.7),
@@ -48,7 +60,7 @@ const TARGETS: &[Target] = &[
 const LARGE_RATIO_MAX: f64 = 1.5;
 
 /// All commands on collections, and scripts, have the same targets.
-fn targets() -> impl Iterator<Item = Target> {
+fn targets() -> impl Iterator<Item = PerfTarget> {
     let of_types = TYPE_WORK.iter().chain(MORE_WORK).flat_map(|&work| {
         [
             target(work, ServerKind::Quorate3, (50, 1), 2.5),
@@ -59,35 +71,35 @@ fn targets() -> impl Iterator<Item = Target> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Verdict {
+pub(crate) struct TargetResult {
     name: String,
     ratio_max: f64,
     /// The measured ratio, or `None` if there are no results, which counts as a missed target.
     ratio: Option<f64>,
 }
 
-impl Verdict {
+impl TargetResult {
     pub(crate) fn is_met(&self) -> bool {
         self.ratio.is_some_and(|ratio| ratio <= self.ratio_max)
     }
 }
 
 /// A verdict for each target whose case and contender were in the plan.
-pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
+pub(crate) fn judge(outcomes: &[CaseResult]) -> Vec<TargetResult> {
     let mut verdicts = Vec::new();
     for target in targets() {
-        let same = |outcome: &&Outcome| {
+        let same = |outcome: &&CaseResult| {
             let case = &outcome.case;
             (case.work, case.connections, case.pipeline, case.is_beside_peers())
                 == (target.work, target.connections, target.pipeline, target.is_beside_peers)
         };
         let Some(outcome) = outcomes.iter().find(same) else { continue };
-        let contender = Contender { kind: target.kind, ask: TargetNode::Leader };
+        let contender = ServerUnderTest { kind: target.kind, ask: TargetNode::Leader };
         if !outcome.case.contenders.contains(&contender) {
             continue;
         }
         let against = outcome.case.baseline(contender);
-        verdicts.push(Verdict {
+        verdicts.push(TargetResult {
             name: format!("{}: {contender}, against {against}", outcome.case),
             ratio_max: target.ratio_max,
             ratio: ratio(outcome, contender),
@@ -97,19 +109,19 @@ pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
     verdicts
 }
 
-fn judge_size(large: &Outcome, outcomes: &[Outcome]) -> Option<Verdict> {
+fn judge_size(large: &CaseResult, outcomes: &[CaseResult]) -> Option<TargetResult> {
     let small = outcomes.iter().find(|small| large.case.is_large_form_of(&small.case))?;
-    let ours = Contender { kind: ServerKind::Quorate3, ask: TargetNode::Leader };
+    let ours = ServerUnderTest { kind: ServerKind::Quorate3, ask: TargetNode::Leader };
     let of = |contender| ratio_between((large, contender), (small, contender));
     let redis = of(large.case.baseline(ours)).map(|ratio| format!(" (redis: {ratio:.2})"));
-    Some(Verdict {
+    Some(TargetResult {
         name: format!("{}: {ours}, against small{}", large.case, redis.unwrap_or_default()),
         ratio_max: LARGE_RATIO_MAX,
         ratio: of(ours),
     })
 }
 
-pub(crate) fn render(verdicts: &[Verdict]) -> String {
+pub(crate) fn render(verdicts: &[TargetResult]) -> String {
     let width = verdicts.iter().map(|it| it.name.len()).max().unwrap_or(0);
     let lines = verdicts.iter().map(|verdict| {
         let word = if verdict.is_met() { "met" } else { "MISSED" };
@@ -129,11 +141,12 @@ mod tests {
 
     #[test]
     fn a_planned_contender_without_numbers_misses_and_one_that_was_left_out_is_not_judged() {
-        let contenders = vec![Contender { kind: ServerKind::Quorate3, ask: TargetNode::Leader }];
+        let contenders =
+            vec![ServerUnderTest { kind: ServerKind::Quorate3, ask: TargetNode::Leader }];
         // The GET target applies only to lease reads.
         let verdicts = judge(&[Workload::Set, Workload::Get].map(|work| {
             let case = Case { work, connections: 50, pipeline: 1, contenders: contenders.clone() };
-            Outcome { case, rows: Vec::new() }
+            CaseResult { case, rows: Vec::new() }
         }));
         let told: Vec<_> = verdicts.iter().map(|it| (it.ratio_max, it.is_met())).collect();
         assert_eq!(told, [(2.8, false)]);

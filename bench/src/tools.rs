@@ -10,7 +10,7 @@ use crate::fleet::ServerKind;
 use crate::jobs;
 
 #[derive(Debug)]
-pub(crate) struct Tools {
+pub(crate) struct Binaries {
     pub(crate) quorate: PathBuf,
     pub(crate) before: Option<PathBuf>,
     /// Whether `serve` supports `--read-mode`: older binaries have no leases to measure.
@@ -19,7 +19,7 @@ pub(crate) struct Tools {
     pub(crate) secret: bool,
 }
 
-pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, BenchError> {
+pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Binaries, BenchError> {
     let has_peers = flags.peers || flags.jobs;
     if flags.set || flags.get || flags.types || flags.tls || flags.memory || has_peers {
         present("redis-server", "redis-server")?;
@@ -53,7 +53,7 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, BenchError> {
     }
     let before =
         flags.before.as_ref().map(|path| std::fs::canonicalize(path).context(path.display()));
-    Ok(Tools { quorate, before: before.transpose()?, read_mode, secret: flags.secret })
+    Ok(Binaries { quorate, before: before.transpose()?, read_mode, secret: flags.secret })
 }
 
 /// Checks that `program` runs, and prints its version because the `PATH` decides which one is

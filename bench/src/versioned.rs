@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::runtime::Runtime;
 
-use self::load::Load;
+use self::load::Workload;
 use crate::fault::{BenchError, Context};
 use crate::fleet::{Node, etcd, quorate};
 use crate::meter;
@@ -72,7 +72,7 @@ struct Cluster {
 }
 
 /// The measurements of one run.
-struct Run {
+struct RunResult {
     cpu_us: f64,
     /// The p99 latency from a put to its watch event.
     p99_ms: Option<f64>,
@@ -85,7 +85,7 @@ impl Cluster {
     }
 
     /// The calls go to the leader, and the watcher is at a follower.
-    fn run(&self, load: Load, calls: u64, keys: u64) -> Result<Run, BenchError> {
+    fn run(&self, load: Workload, calls: u64, keys: u64) -> Result<RunResult, BenchError> {
         let leader = self.nodes.iter().position(|node| etcd::is_leader(node.port));
         let leader = leader.ok_or_else(|| BenchError::new("no node leads"))?;
         let ports = (self.nodes[leader].port, self.nodes[(leader + 1) % self.nodes.len()].port);
@@ -98,7 +98,7 @@ impl Cluster {
         let cpu: Duration = read()?.iter().zip(&before).map(|(now, then)| now.since(then)).sum();
         delays.sort();
         let p99_ms = delays.get(delays.len() * 99 / 100).map(|delay| delay.as_secs_f64() * 1e3);
-        Ok(Run { cpu_us: cpu.as_secs_f64() * 1e6 / calls as f64, p99_ms })
+        Ok(RunResult { cpu_us: cpu.as_secs_f64() * 1e6 / calls as f64, p99_ms })
     }
 
     fn resident_mib(&self) -> Result<f64, BenchError> {
@@ -126,10 +126,10 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> 
     println!("| {:-<52} | -------: | -------: | ----: |", "");
     memory("empty")?;
     for cluster in [&ours, &theirs] {
-        cluster.run(Load::Puts, options.keys, options.keys)?;
+        cluster.run(Workload::Puts, options.keys, options.keys)?;
     }
     memory("with the keys")?;
-    for load in Load::ALL {
+    for load in Workload::ALL {
         let (calls, mut cpu, mut p99) = (load.calls(options.requests), Vec::new(), Vec::new());
         for _ in 0..options.runs {
             let one = ours.run(load, calls, options.keys)?;

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use libfuzzer_sys::fuzz_target;
 use quorate_search::{
-    Collector, Definition, Document, Error, Field, Plan, Search, Term, TermFormat, Terms, Value,
-    Values, WORDS_POSITION, WorkBudget, terms, word_terms,
+    Collector, Definition, Document, Error, Field, Plan, SearchRequest, Term, TermFormat, Terms,
+    Value, Values, WORDS_POSITION, WorkBudget, terms, word_terms,
 };
 
 /// The work per document. A small budget keeps each run short.
@@ -42,7 +42,7 @@ fn is_candidate(plan: &Plan, terms: &BTreeSet<Term>) -> bool {
 fn run(input: &[u8]) -> Result<(), Error> {
     let mut lines = input.split(|byte| *byte == b'\n').map(split);
     let definition = Definition::parse(&lines.next().unwrap_or_default())?;
-    let search = Search::parse(&definition, &lines.next().unwrap_or_default())?;
+    let search = SearchRequest::parse(&definition, &lines.next().unwrap_or_default())?;
     let plan = search.plan(TermFormat::Six);
     let hashes = Vec::from_iter(lines.map(Hash));
     let mut statistics = search.statistics().unwrap_or_default();

@@ -5,7 +5,7 @@ use quorate_api::backup::ExportOptions;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{CLUSTER_FORMAT, EntryContext, Keyspace};
-use quorate_rdb::{CommandBuilder, Dump, Error, Piece, Reader, Target, dump};
+use quorate_rdb::{CommandBuilder, DumpReader, Error, Reader, Target, ValuePiece, dump};
 
 /// The size limit for a value. A few compressed bytes can expand to a value that takes seconds to
 /// process.
@@ -15,8 +15,8 @@ const FORMAT: u8 = 5;
 
 /// Collects all pieces of a value, or returns `None` if the value is too large.
 pub fn pieces(
-    mut next: impl FnMut() -> Result<Option<Piece>, Error>,
-) -> Result<Option<Vec<Piece>>, Error> {
+    mut next: impl FnMut() -> Result<Option<ValuePiece>, Error>,
+) -> Result<Option<Vec<ValuePiece>>, Error> {
     let (mut all, mut bytes) = (Vec::new(), 0);
     while let Some(piece) = next()? {
         assert!(piece.elements() <= quorate_rdb::PieceSize::ELEMENTS_MAX + 1);
@@ -30,8 +30,8 @@ pub fn pieces(
 }
 
 /// Collects all pieces of a DUMP payload, or returns `None` if the value is too large.
-pub fn read(payload: &[u8]) -> Result<Option<Vec<Piece>>, Error> {
-    let mut dump = Dump::new(payload)?;
+pub fn read(payload: &[u8]) -> Result<Option<Vec<ValuePiece>>, Error> {
+    let mut dump = DumpReader::new(payload)?;
     pieces(|| dump.next_piece())
 }
 
@@ -45,7 +45,7 @@ fn apply(keyspace: &mut Keyspace, args: &OwnedArgs) {
 }
 
 /// Asserts that a value from a valid file or payload survives DUMP, an import and an export.
-pub fn carry(value: &[Piece]) {
+pub fn carry(value: &[ValuePiece]) {
     let once = dump(&read(&dump(value)).expect("our own dump").unwrap_or_else(|| value.to_vec()));
     if let Some(again) = read(&once).expect("our own dump") {
         assert!(dump(&again) == once, "a value changes with each dump");

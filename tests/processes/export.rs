@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use crate::cluster::Cluster;
 use crate::import::servers::{self, Redis, assert_equal, text};
 use crate::patience::{LONG, until};
-use crate::redis_differential::reference::Reference;
+use crate::redis_differential::reference::ReferenceKind;
 use crate::{quorate, tool};
 
 /// Starts a cluster, and imports the data of a `program` server after [`Redis::fill`].
@@ -79,7 +79,7 @@ fn a_server_with_an_old_append_only_file_keeps_the_export_if_it_follows_the_guid
 
 #[test]
 fn fields_with_a_ttl_are_written_for_the_server_that_is_named() {
-    let (Some(redis), Some(valkey)) = (servers::newest(), Reference::Valkey.program()) else {
+    let (Some(redis), Some(valkey)) = (servers::newest(), ReferenceKind::Valkey.program()) else {
         return;
     };
     let cluster = filled(1, &[], &redis);
@@ -116,7 +116,7 @@ fn loads(program: &str, cluster: &Cluster, name: &str) -> bool {
 #[test]
 fn an_export_names_the_servers_that_load_its_libraries_and_entries_and_no_others() {
     let (Some(old), Some(redis), Some(valkey)) =
-        (servers::old(), servers::newest(), Reference::Valkey.program())
+        (servers::old(), servers::newest(), ReferenceKind::Valkey.program())
     else {
         return;
     };

@@ -22,7 +22,8 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use self::points::{
-    ALONE, AMONG_OTHERS, ENGINE, ENGINE_AMONG_OTHERS, HitCounts, Point, assert_complete, operation,
+    ALONE, AMONG_OTHERS, ENGINE, ENGINE_AMONG_OTHERS, FailpointHit, HitCounts, assert_complete,
+    operation,
 };
 use self::scenario::{Scenario, pair, wait_for_the_vote};
 use self::walk::{FLAGS, FailpointRun, ScenarioEnd};
@@ -49,7 +50,7 @@ fn record(walk: &mut FailpointRun, scenario: Scenario) -> BTreeMap<String, u64> 
 
 /// Chooses the scenario in which to test each failpoint. Skips the operations in `elsewhere`, which
 /// other tests cover, unless all failpoints are requested.
-fn plan(map: &HitCounts, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, Point)> {
+fn plan(map: &HitCounts, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, FailpointHit)> {
     let all = std::env::var_os(ALL).is_some();
     let mut names: BTreeMap<&str, Vec<(Scenario, u64)>> = BTreeMap::new();
     for (scenario, counts) in map {
@@ -69,7 +70,7 @@ fn plan(map: &HitCounts, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenar
         for (scenario, count) in places {
             // Choose an early hit, because a repeated run may reach the failpoint less often.
             let nth = 1 + random.next() % count.div_ceil(3).min(20);
-            plan.push((scenario, Point { name: name.to_owned(), nth }));
+            plan.push((scenario, FailpointHit { name: name.to_owned(), nth }));
         }
     }
     plan.sort_by_key(|(scenario, _)| *scenario);

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use quorate_api::command::Flags;
 
-use self::reference::{Reference, Server};
+use self::reference::{ReferenceKind, Server};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::say;
 use crate::seed::{self, Random};
@@ -111,7 +111,7 @@ fn numerically(reply: &Reply) -> Reply {
 
 /// Normalizes a stream reply by removing fields that depend on timing, on Redis's memory layout, or
 /// on rules specific to `reference`.
-pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
+pub(crate) fn without_times(reply: &Reply, reference: ReferenceKind) -> Reply {
     let Reply::Array(Some(items)) = reply else { return reply.clone() };
     let is_text = |item: &Reply| matches!(item, Reply::Bulk(Some(_)));
     if let [id, consumer, Reply::Int(0..), Reply::Int(count)] = &items[..]
@@ -129,8 +129,8 @@ pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
         // Quorate has no idempotent producers, which Redis 8.8 counts, and Valkey's group counters
         // ignore deleted entries.
         let own: &[&str] = match reference {
-            Reference::Redis => &["idmp-", "pids-", "iids-"],
-            Reference::Valkey => &["entries-read", "lag"],
+            ReferenceKind::Redis => &["idmp-", "pids-", "iids-"],
+            ReferenceKind::Valkey => &["entries-read", "lag"],
         };
         !own.iter().chain(&["radix-tree-"]).any(|other| name.starts_with(other.as_bytes()))
     };
@@ -147,11 +147,11 @@ pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
 }
 
 /// Returns true if Quorate's reply and the reference server's reply are equivalent.
-fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply, reference: Reference) -> bool {
+fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply, reference: ReferenceKind) -> bool {
     let name = String::from_utf8_lossy(&words[0]).into_owned();
     match (name.as_str(), ours, theirs) {
         // Valkey words some errors differently, and checks for some errors in a different order.
-        (_, Reply::Error(_), Reply::Error(_)) if reference == Reference::Valkey => true,
+        (_, Reply::Error(_), Reply::Error(_)) if reference == ReferenceKind::Valkey => true,
         // The order of these replies is unspecified.
         ("KEYS" | "HKEYS" | "HVALS" | "SMEMBERS" | "SINTER" | "SUNION" | "SDIFF", ..) => {
             sorted(ours) == sorted(theirs)
@@ -493,7 +493,7 @@ fn random_commands_answer_as_redis_does() {
     for server in reference::servers() {
         let cluster = Cluster::with_flags(1, flags);
         play_for_a_while(seed, (COMMANDS, "commands_by_chance"), cluster.addr(0), &server);
-        let own = if server.reference == Reference::Redis { OF_REDIS } else { OF_VALKEY };
+        let own = if server.reference == ReferenceKind::Redis { OF_REDIS } else { OF_VALKEY };
         play_rounds(seed, (own, "commands_by_chance"), cluster.addr(0), &server);
     }
 }
@@ -545,7 +545,7 @@ fn carry(value: &[u8], from: &mut Client, to: &mut Client) {
 
 #[test]
 fn what_one_server_dumps_the_other_restores() {
-    let Some(redis) = Reference::Redis.start() else { return };
+    let Some(redis) = ReferenceKind::Redis.start() else { return };
     let cluster = Cluster::with_flags(1, &[]);
     let (mut ours, mut theirs) = (Client::connect(cluster.addr(0)), Client::connect(&redis.addr));
     let long: Vec<u8> = (0..100_000_u32).flat_map(|at| (at / 7 * at).to_le_bytes()).collect();
@@ -592,7 +592,7 @@ fn ask(client: &mut Client, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
 fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Server) {
     // Valkey emits different events, so the comparison with Valkey tests Quorate without event
     // listeners.
-    let mut listeners = (server.reference == Reference::Redis)
+    let mut listeners = (server.reference == ReferenceKind::Redis)
         .then(|| [ours, &server.addr].map(events::Listener::new));
     let [ours, theirs] = &mut [ours, &server.addr].map(Client::connect);
     let (mut random, reference) = (Random::new(seed), server.reference);
@@ -600,7 +600,7 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
     assert_eq!(ours.ask(&flush), theirs.ask(&flush));
     let mut said: Vec<String> = Vec::new();
     for commands in (0..ROUND).flat_map(|_| drawn(&mut random, commands)) {
-        if reference == Reference::Valkey && commands.iter().any(|it| valkey_differs(it)) {
+        if reference == ReferenceKind::Valkey && commands.iter().any(|it| valkey_differs(it)) {
             continue;
         }
         let (one, two) = (ask(ours, &commands), ask(theirs, &commands));

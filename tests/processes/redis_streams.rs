@@ -7,7 +7,7 @@
 
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
-use crate::redis_differential::reference::{self, Reference};
+use crate::redis_differential::reference::{self, ReferenceKind};
 use crate::redis_differential::{Client, Reply, play_for_a_while, play_rounds, without_times};
 use crate::seed;
 
@@ -123,7 +123,7 @@ const RELEASES: &[&str] = &[
 
 #[test]
 fn groups_hold_and_release_entries_as_in_redis() {
-    let Some(redis) = Reference::Redis.start() else { return };
+    let Some(redis) = ReferenceKind::Redis.start() else { return };
     let seed = seed::get();
     let cluster = Cluster::with_flags(1, ENGINES[usize::try_from(seed % 2).unwrap()]);
     for commands in [REFERENCES, RELEASES] {
@@ -157,7 +157,7 @@ fn a_blocked_read_with_claim_gets_an_entry_that_becomes_idle_or_is_released() {
 
 #[test]
 fn the_lag_of_a_group_is_what_redis_says() {
-    let Some(redis) = Reference::Redis.start() else { return };
+    let Some(redis) = ReferenceKind::Redis.start() else { return };
     let cluster = Cluster::with_flags(1, &[]);
     play_for_a_while(seed::get(), (LAG, "the_lag_of_a_group"), cluster.addr(0), &redis);
 }
@@ -172,7 +172,7 @@ fn commands_on_streams_answer_as_redis_does() {
         let [mut ours, mut theirs] = [cluster.addr(0), &server.addr].map(Client::connect);
         carry(&mut ours, &mut theirs, server.reference);
         // RESTORE does not read the streams of Redis 8.8.
-        if server.reference == Reference::Valkey {
+        if server.reference == ReferenceKind::Valkey {
             carry(&mut theirs, &mut ours, server.reference);
         }
     }
@@ -183,7 +183,7 @@ fn say(client: &mut Client, line: &str) -> Reply {
 }
 
 /// Dumps a stream at one server, and restores it at the other.
-fn carry(from: &mut Client, to: &mut Client, reference: Reference) {
+fn carry(from: &mut Client, to: &mut Client, reference: ReferenceKind) {
     for client in [&mut *from, &mut *to] {
         say(client, "FLUSHALL");
     }

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Rng};
-use quorate_sim::check::tokens::{self, Incidents};
+use quorate_sim::check::tokens::{self, LossCauses};
 use quorate_sim::check::{CheckResult, Violation, judge};
 use quorate_sim::client::probe::{ProbeTargets, Progress, probe};
 use quorate_sim::client::workload::session;
-use quorate_sim::client::{Clients, ReadLevel, swarm, web};
+use quorate_sim::client::{ClientContext, ReadLevel, swarm, web};
 use quorate_sim::world::TrueClock;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
@@ -37,7 +37,7 @@ const LOOK: Duration = Duration::from_millis(20);
 
 /// The clients' statistics, and the results of the checks.
 #[derive(Debug)]
-pub(crate) struct Verdict {
+pub(crate) struct SessionReport {
     pub(crate) violations: Vec<Violation>,
     /// The number of key groups for which the linearizability search gave up.
     pub(crate) undecided: u64,
@@ -55,7 +55,7 @@ pub(crate) struct Verdict {
 /// A set of running client sessions.
 pub(crate) struct Sessions {
     stop: Arc<StopState>,
-    thread: Option<JoinHandle<Verdict>>,
+    thread: Option<JoinHandle<SessionReport>>,
 }
 
 /// The stop flag, the nodes that must be serving at that time, and the number of completed
@@ -87,7 +87,7 @@ impl Sessions {
         nodes: Vec<String>,
         count: u32,
         seed: u64,
-        configure: impl FnOnce(Clients) -> Clients + Send + 'static,
+        configure: impl FnOnce(ClientContext) -> ClientContext + Send + 'static,
     ) -> Self {
         let stop: Arc<StopState> = Arc::default();
         let asked = Arc::clone(&stop);
@@ -129,7 +129,7 @@ impl Sessions {
 
     /// Stops the sessions, reads the final state through each of `nodes`, and runs the checks. All
     /// faults must have ended.
-    pub(crate) fn judged(mut self, nodes: Vec<String>) -> Verdict {
+    pub(crate) fn judged(mut self, nodes: Vec<String>) -> SessionReport {
         *self.stop.nodes.lock().unwrap() = nodes;
         self.stop.said.store(true, Ordering::Release);
         let thread = self.thread.take().expect("it is judged once");
@@ -147,12 +147,13 @@ async fn play(
     nodes: Vec<String>,
     count: u32,
     seed: u64,
-    configure: impl FnOnce(Clients) -> Clients,
+    configure: impl FnOnce(ClientContext) -> ClientContext,
     stop: &StopState,
-) -> Verdict {
+) -> SessionReport {
     let rng = Arc::new(SeededRng(Mutex::new(Random::new(seed))));
     let env = Env { rng, ..quorate_env::real::env() };
-    let clients = configure(Clients::new(TrueClock::of_machine(Arc::clone(&env.clock)), nodes));
+    let clients =
+        configure(ClientContext::new(TrueClock::of_machine(Arc::clone(&env.clock)), nodes));
     let (at_work, swarming) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
     let start = |at_work: &Rc<Cell<u32>>, session: Task| {
         at_work.set(at_work.get() + 1);
@@ -202,7 +203,7 @@ async fn play(
     let history = clients.history.take();
     let mut judgement = judge(&history);
     // These clients cannot see which node has died, or which replies were written.
-    let incidents = Incidents { affect_all: true, ..Incidents::default() };
+    let incidents = LossCauses { affect_all: true, ..LossCauses::default() };
     let ledger = clients.ledger.take();
     judgement.violations.extend(tokens::check(&ledger, &incidents));
     let swarm_done = ledger.records.iter().filter(|record| record.is_done()).count();
@@ -212,5 +213,5 @@ async fn play(
     }
     let (done, not_applied, unknown) = history.outcomes();
     let CheckResult { violations, undecided, placed, loose } = judgement;
-    Verdict { violations, undecided, placed, loose, done, not_applied, unknown, swarm_done }
+    SessionReport { violations, undecided, placed, loose, done, not_applied, unknown, swarm_done }
 }

@@ -20,8 +20,8 @@ mod roster;
 
 use std::time::{Duration, Instant};
 
-use quorate_sim::client::Clients;
-use quorate_sim::client::swarm::Families;
+use quorate_sim::client::ClientContext;
+use quorate_sim::client::swarm::EnabledFamilies;
 
 use self::kept::LongLivedKeys;
 use self::nemesis::{Nemesis, SPARES};
@@ -72,8 +72,8 @@ impl Plan {
 
     /// The command families that the clients use besides registers and counters. One seed in four,
     /// including the default seed, uses all families.
-    fn families(&self) -> Families {
-        if self.seed % 4 == 1 { Families::all() } else { Families::drawn(self.seed) }
+    fn families(&self) -> EnabledFamilies {
+        if self.seed % 4 == 1 { EnabledFamilies::all() } else { EnabledFamilies::drawn(self.seed) }
     }
 
     fn choose_engine(&self, node: usize, recipe: &mut NodeConfig) {
@@ -100,7 +100,7 @@ fn play(plan: &Plan, wire: Option<&mut VirtualNet>, library: Option<&str>) {
     let mut nemesis = Nemesis::new(plan, wire, library);
     let kept = LongLivedKeys::set(&nemesis.cluster);
     let families = plan.families();
-    let configure = |clients| Clients { families, ..clients };
+    let configure = |clients| ClientContext { families, ..clients };
     let sessions = Sessions::start_with(nemesis.cluster.addrs(), SESSIONS, plan.seed, configure);
     let least = DONE_A_SECOND * plan.storm.as_secs();
     nemesis.rage(plan.storm, STRETCH_MAX * plan.storm, || sessions.done() >= least);

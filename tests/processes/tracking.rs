@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::client::connect;
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
-use crate::redis_differential::reference::Reference;
+use crate::redis_differential::reference::ReferenceKind;
 use crate::tool;
 
 const AS_REDIS: &str = include_str!("tracking/as_redis.txt");
@@ -93,7 +93,7 @@ pub(crate) fn play(script: &str, [near, far]: [&str; 2]) {
 
 #[test]
 fn leader_and_follower_connections_get_the_same_invalidations_as_in_redis() {
-    if let Some(redis) = Reference::Redis.start() {
+    if let Some(redis) = ReferenceKind::Redis.start() {
         play(AS_REDIS, [&redis.addr; 2]);
     }
     for (engine, is_leader_near) in ENGINES.into_iter().zip([true, false]) {

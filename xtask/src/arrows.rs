@@ -5,7 +5,7 @@
 //! is not in the table. Adding such a dependency requires a reason in a design note.
 
 use crate::generated;
-use crate::metadata::{self, Package, Scope};
+use crate::metadata::{self, DependencyKind, Package};
 use crate::outcome::{Outcome, Verdict};
 
 /// A crate and the crates that it may import.
@@ -168,8 +168,8 @@ fn check(packages: &[Package]) -> Vec<String> {
 fn check_row(row: &AllowedImports, package: &Package, complaints: &mut Vec<String>) {
     for dependency in &package.dependencies {
         let section = match dependency.scope {
-            Scope::Product => "[dependencies]",
-            Scope::Tests => "[dev-dependencies]",
+            DependencyKind::Product => "[dependencies]",
+            DependencyKind::Tests => "[dev-dependencies]",
         };
         if let Some(other) = CRATES.iter().find(|it| it.package == dependency.name)
             && !may_import(row, other, dependency.scope)
@@ -197,8 +197,8 @@ fn check_row(row: &AllowedImports, package: &Package, complaints: &mut Vec<Strin
     }
 }
 
-fn may_import(row: &AllowedImports, other: &AllowedImports, scope: Scope) -> bool {
-    let in_tests = scope == Scope::Tests
+fn may_import(row: &AllowedImports, other: &AllowedImports, scope: DependencyKind) -> bool {
+    let in_tests = scope == DependencyKind::Tests
         // A crate's tests may import the crate itself, and its examples may import the published
         // package.
         && (row.tests_see_all
@@ -236,7 +236,7 @@ mod tests {
     use crate::metadata::Dependency;
 
     /// All crates without dependencies, except that `package` has `dependency`.
-    fn workspace(package: &str, dependency: &str, scope: Scope) -> Vec<Package> {
+    fn workspace(package: &str, dependency: &str, scope: DependencyKind) -> Vec<Package> {
         let mut packages: Vec<Package> = CRATES
             .iter()
             .map(|row| Package { name: row.package.to_owned(), dependencies: vec![] })
@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn forbidden_dependency_is_reported() {
-        let complaints = check(&workspace("quorate-consensus", "quorate-api", Scope::Product));
+        let complaints =
+            check(&workspace("quorate-consensus", "quorate-api", DependencyKind::Product));
         assert_eq!(
             complaints,
             ["consensus -> api: arrow not allowed in [dependencies] (consensus imports env)"]
@@ -257,8 +258,13 @@ mod tests {
 
     #[test]
     fn allowed_dependency_is_not_reported() {
-        assert!(check(&workspace("quorate-keyspace", "quorate-engine", Scope::Product)).is_empty());
-        assert!(check(&workspace("quorate-app", "quorate-embed", Scope::Product)).is_empty());
+        assert!(
+            check(&workspace("quorate-keyspace", "quorate-engine", DependencyKind::Product))
+                .is_empty()
+        );
+        assert!(
+            check(&workspace("quorate-app", "quorate-embed", DependencyKind::Product)).is_empty()
+        );
     }
 
     #[test]
@@ -266,39 +272,58 @@ mod tests {
         for row in CRATES {
             assert!(!row.imports.contains(&"sim"), "{}", row.name);
         }
-        assert_eq!(check(&workspace("quorate-node", "quorate-sim", Scope::Product)).len(), 1);
-        assert_eq!(check(&workspace("quorate-node", "quorate-sim", Scope::Tests)).len(), 1);
+        assert_eq!(
+            check(&workspace("quorate-node", "quorate-sim", DependencyKind::Product)).len(),
+            1
+        );
+        assert_eq!(
+            check(&workspace("quorate-node", "quorate-sim", DependencyKind::Tests)).len(),
+            1
+        );
     }
 
     #[test]
     fn only_the_process_tests_may_import_sim() {
-        assert!(check(&workspace("quorate-processes", "quorate-sim", Scope::Tests)).is_empty());
-        assert_eq!(check(&workspace("quorate", "quorate-sim", Scope::Tests)).len(), 1);
-        assert_eq!(check(&workspace("quorate", "quorate-sim", Scope::Product)).len(), 1);
+        assert!(
+            check(&workspace("quorate-processes", "quorate-sim", DependencyKind::Tests)).is_empty()
+        );
+        assert_eq!(check(&workspace("quorate", "quorate-sim", DependencyKind::Tests)).len(), 1);
+        assert_eq!(check(&workspace("quorate", "quorate-sim", DependencyKind::Product)).len(), 1);
     }
 
     #[test]
     fn tests_follow_the_dependency_table_but_may_import_env() {
-        assert!(check(&workspace("quorate-engine", "quorate-env", Scope::Tests)).is_empty());
-        assert_eq!(check(&workspace("quorate-engine", "quorate-api", Scope::Tests)).len(), 1);
-        assert!(check(&workspace("quorate-processes", "quorate-engine", Scope::Tests)).is_empty());
-        assert_eq!(check(&workspace("quorate", "quorate-engine", Scope::Product)).len(), 1);
+        assert!(
+            check(&workspace("quorate-engine", "quorate-env", DependencyKind::Tests)).is_empty()
+        );
+        assert_eq!(
+            check(&workspace("quorate-engine", "quorate-api", DependencyKind::Tests)).len(),
+            1
+        );
+        assert!(
+            check(&workspace("quorate-processes", "quorate-engine", DependencyKind::Tests))
+                .is_empty()
+        );
+        assert_eq!(
+            check(&workspace("quorate", "quorate-engine", DependencyKind::Product)).len(),
+            1
+        );
     }
 
     #[test]
     fn external_dependency_outside_its_allowed_crates_is_reported() {
-        let complaints = check(&workspace("quorate-node", "raft", Scope::Product));
+        let complaints = check(&workspace("quorate-node", "raft", DependencyKind::Product));
         assert_eq!(
             complaints,
             ["node -> raft: not allowed in [dependencies], its home is consensus"]
         );
-        assert!(check(&workspace("quorate-consensus", "raft", Scope::Product)).is_empty());
-        assert!(check(&workspace("quorate-node", "bytes", Scope::Product)).is_empty());
+        assert!(check(&workspace("quorate-consensus", "raft", DependencyKind::Product)).is_empty());
+        assert!(check(&workspace("quorate-node", "bytes", DependencyKind::Product)).is_empty());
     }
 
     #[test]
     fn package_without_a_row_and_row_without_a_package_are_reported() {
-        let mut packages = workspace("xtask", "serde_json", Scope::Product);
+        let mut packages = workspace("xtask", "serde_json", DependencyKind::Product);
         packages.last_mut().unwrap().name = "quorate-attic".to_owned();
         let complaints = check(&packages);
         assert_eq!(complaints.len(), 2, "{complaints:?}");

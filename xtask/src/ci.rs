@@ -22,7 +22,7 @@ use crate::outcome::{Outcome, Verdict};
 use history::History;
 pub(crate) use options::Options;
 use report::Report;
-use steps::{Step, Work};
+use steps::{Step, StepAction};
 use suite::Suite;
 pub(crate) use suites::has_row_for;
 use suites::{BUILD, FIRST_IDLE, SUITES, TEST};
@@ -92,7 +92,7 @@ fn run_steps(
         if let Some(tested) = &options.tested
             && step.name == TEST
         {
-            step.work = Work::Done(tested.clone());
+            step.work = StepAction::Done(tested.clone());
         }
         // Background steps could not be stopped at the first failure.
         if step.name == FIRST_IDLE && !options.fail_fast {
@@ -107,7 +107,7 @@ fn run_steps(
                 steps.clear();
             } else if report.step == BUILD {
                 for step in steps.iter_mut().filter(|step| step.needs_build) {
-                    step.work = Work::Skip("the optimized build failed");
+                    step.work = StepAction::Skip("the optimized build failed");
                 }
             }
         }
@@ -118,11 +118,11 @@ fn run_steps(
 
 #[cfg(test)]
 mod tests {
-    use super::suite::{Level, Run, check, test};
+    use super::suite::{Level, SuiteAction, check, test};
     use super::*;
 
     fn selected(arguments: &[&str], done: &[&str]) -> Result<Vec<&'static str>, String> {
-        let run = Run::Lines(&[]);
+        let run = SuiteAction::Lines(&[]);
         let suites = vec![
             check("fmt", Level::Gate, run),
             check(BUILD, Level::Gate, run),
@@ -158,9 +158,9 @@ mod tests {
     #[test]
     fn no_step_tests_an_old_binary_after_a_failed_build() {
         let steps = [
-            Step::new(BUILD, Work::Own(|| Ok(Verdict::Failed))),
-            Step { needs_build: true, ..Step::new("sim", Work::Own(|| Ok(Verdict::Passed))) },
-            Step::new("doc", Work::Own(|| Ok(Verdict::Passed))),
+            Step::new(BUILD, StepAction::Own(|| Ok(Verdict::Failed))),
+            Step { needs_build: true, ..Step::new("sim", StepAction::Own(|| Ok(Verdict::Passed))) },
+            Step::new("doc", StepAction::Own(|| Ok(Verdict::Passed))),
         ];
         let reports = run_steps(steps.into(), &Options::default(), None).unwrap();
         let verdicts: Vec<Verdict> = reports.iter().map(|report| report.verdict).collect();

@@ -16,11 +16,11 @@ pub(crate) struct Package {
 #[derive(Clone, Debug)]
 pub(crate) struct Dependency {
     pub(crate) name: String,
-    pub(crate) scope: Scope,
+    pub(crate) scope: DependencyKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum DependencyKind {
     /// Part of the product: normal and build dependencies.
     Product,
     /// Used only by tests, examples and benches.
@@ -71,8 +71,8 @@ fn package(value: &Value) -> Result<Package, Box<dyn Error>> {
 
 fn dependency(value: &Value) -> Result<Dependency, Box<dyn Error>> {
     let scope = match value.get("kind").and_then(Value::as_str) {
-        Some("dev") => Scope::Tests,
-        _ => Scope::Product,
+        Some("dev") => DependencyKind::Tests,
+        _ => DependencyKind::Product,
     };
     Ok(Dependency { name: name(value)?, scope })
 }
@@ -104,7 +104,11 @@ mod tests {
         }]});
         let packages = packages(&metadata).unwrap();
         assert_eq!(packages.len(), 1);
-        let scopes: Vec<Scope> = packages[0].dependencies.iter().map(|it| it.scope).collect();
-        assert_eq!(scopes, [Scope::Product, Scope::Product, Scope::Tests]);
+        let scopes: Vec<DependencyKind> =
+            packages[0].dependencies.iter().map(|it| it.scope).collect();
+        assert_eq!(
+            scopes,
+            [DependencyKind::Product, DependencyKind::Product, DependencyKind::Tests]
+        );
     }
 }

@@ -8,10 +8,10 @@ use crate::child::{Server, free_ports};
 use crate::fault::{BenchError, Context};
 use crate::http;
 use crate::json;
-use crate::tools::Tools;
+use crate::tools::Binaries;
 
 pub(super) fn start(
-    tools: &Tools,
+    tools: &Binaries,
     dir: &Path,
     count: usize,
     flags: &[&str],
@@ -23,7 +23,7 @@ pub(super) fn start(
 
 /// Starts nodes with the binary of `--before`.
 pub(super) fn start_before(
-    tools: &Tools,
+    tools: &Binaries,
     dir: &Path,
     count: usize,
 ) -> Result<Vec<Node>, BenchError> {
@@ -32,13 +32,13 @@ pub(super) fn start_before(
 }
 
 /// The flags that all Quorate contenders use.
-fn shared_flags(tools: &Tools, dir: &Path) -> Result<Vec<String>, BenchError> {
+fn shared_flags(tools: &Binaries, dir: &Path) -> Result<Vec<String>, BenchError> {
     if tools.secret { secret_flags(dir) } else { Ok(Vec::new()) }
 }
 
 /// Starts nodes that encrypt their connections to each other.
 pub(super) fn start_with_secret(
-    tools: &Tools,
+    tools: &Binaries,
     dir: &Path,
     count: usize,
 ) -> Result<Vec<Node>, BenchError> {
@@ -58,7 +58,7 @@ pub(crate) const CA: &str =
 
 /// Starts nodes that also accept TLS clients.
 pub(super) fn start_with_tls(
-    tools: &Tools,
+    tools: &Binaries,
     dir: &Path,
     count: usize,
 ) -> Result<Vec<Node>, BenchError> {
@@ -68,7 +68,7 @@ pub(super) fn start_with_tls(
 
 /// Starts nodes whose messages to each other are delayed.
 pub(super) fn start_apart(
-    tools: &Tools,
+    tools: &Binaries,
     dir: &Path,
     count: usize,
 ) -> Result<Vec<Node>, BenchError> {

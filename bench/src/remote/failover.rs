@@ -36,7 +36,7 @@ struct Progress {
     longest_gap: Duration,
 }
 
-struct Observer {
+struct OutageMonitor {
     /// Drained every [`INTERVAL`], in which each writer sends at most one event.
     events: Receiver<Event>,
     keys: Vec<Progress>,
@@ -71,13 +71,14 @@ pub(super) async fn measure(
     let now = Instant::now();
     let progress = Progress { last_sent: now, last_acknowledged: now, longest_gap: Duration::ZERO };
     let keys = vec![progress; keys.len()];
-    let observer = Observer { events, keys, victim, is_victim_down: false, deadline: now + limit };
+    let observer =
+        OutageMonitor { events, keys, victim, is_victim_down: false, deadline: now + limit };
     let pause = observer.run(kill).await;
     writers.shutdown().await;
     Ok((victim, pause?))
 }
 
-impl Observer {
+impl OutageMonitor {
     async fn run(mut self, kill: &str) -> Result<Duration, BenchError> {
         self.await_writes("no node was killed, because writes did not succeed").await?;
         self.keys.iter_mut().for_each(|key| key.longest_gap = Duration::ZERO);

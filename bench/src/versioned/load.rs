@@ -18,14 +18,14 @@ const PACE: Duration = Duration::from_millis(5);
 const PREFIX_END: &str = "key;";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Load {
+pub(super) enum Workload {
     Puts,
     PacedPuts,
     Gets,
     Pages,
 }
 
-impl Load {
+impl Workload {
     pub(super) const ALL: [Self; 4] = [Self::Puts, Self::PacedPuts, Self::Gets, Self::Pages];
 
     pub(super) fn name(self) -> &'static str {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::acl::{Denied, full_name};
 use crate::command::Family;
-use crate::versioned::Footprint;
+use crate::versioned::AccessSet;
 use crate::{Answer, Args, CommandId, Error, Reply, Spec};
 
 /// The maximum number of targets that a record lists. Further targets are only counted.
@@ -162,7 +162,7 @@ impl Record {
             _ => full_name(spec, args),
         };
         if spec.family == Family::Versioned {
-            let ranges = Footprint::of(spec.id, args).ranges;
+            let ranges = AccessSet::of(spec.id, args).ranges;
             let keys = ranges.iter().filter(|it| it.writes).map(|it| &*it.range.key);
             let action = String::from_utf8_lossy(args.at(0)).to_ascii_lowercase();
             return Self::new(Category::Write, action).on(keys);

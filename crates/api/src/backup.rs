@@ -9,8 +9,8 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 pub use self::history::{
-    Age, BackupOwner, BackupStatus, Failure, HISTORY_BYTES_MAX, History, RecoveryStart, Schedule,
-    ShardHistory, Success,
+    BackupAge, BackupOwner, BackupStatus, Failure, HISTORY_BYTES_MAX, History, RecoveryStart,
+    Schedule, ShardHistory, Success,
 };
 use crate::Error;
 

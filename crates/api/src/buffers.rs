@@ -33,7 +33,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use self::account::Balance;
+use self::account::AccountUsage;
 pub use self::account::{Account, Charge, Consumer, FreedBy};
 pub use self::output_limits::OutputLimits;
 use self::state::State;
@@ -70,7 +70,7 @@ struct Shared {
     /// The part of the memory limit for data that the data does not use.
     spare: AtomicUsize,
     /// The account of each [`Consumer`].
-    consumers: [Arc<Balance>; Consumer::ALL.len()],
+    consumers: [Arc<AccountUsage>; Consumer::ALL.len()],
     /// Wakes the supervisor, which has no timer while memory is plentiful.
     pressure: Notify,
 }
@@ -91,7 +91,7 @@ impl Pool {
             is_over_limit: AtomicBool::new(false),
             unread_messages_limit: AtomicUsize::new(state.unread_messages_limit()),
             spare: AtomicUsize::new(0),
-            consumers: Consumer::ALL.map(|it| Arc::new(Balance::internal(Some(it)))),
+            consumers: Consumer::ALL.map(|it| Arc::new(AccountUsage::internal(Some(it)))),
             pressure: Notify::new(),
             state: Mutex::new(state),
         }))

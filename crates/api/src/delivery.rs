@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-pub use self::popped::{Pop, Popped, is_return};
+pub use self::popped::{BlockingPop, PoppedElements, is_return};
 use crate::acl::AclVersion;
 use crate::buffers::{Charge, Consumer, Pool};
-use crate::retry::{Operation, RetryPolicy};
+use crate::retry::{RequestKind, RetryPolicy};
 use crate::{Answer, Call, Error, ErrorCode, OwnedCall, Reply, Session};
 
 /// The first cluster format in which nodes confirm blocked clients and return elements.
@@ -65,9 +65,9 @@ pub type PresenceReply = oneshot::Receiver<bool>;
 #[derive(Debug, Default)]
 pub struct UndeliveredPops {
     /// The elements whose replies were not completely written, in the order of their pops.
-    pub popped: Vec<Popped>,
+    pub popped: Vec<PoppedElements>,
     /// The session's last command, if that is a blocking pop whose reply is still outstanding.
-    pub outstanding: Option<Pop>,
+    pub outstanding: Option<BlockingPop>,
 }
 
 impl UndeliveredPops {
@@ -87,7 +87,7 @@ impl UndeliveredPops {
     /// so hold the result during [`UndeliveredPops::reclaim`].
     #[must_use]
     pub fn charge(&self, pool: &Pool) -> Charge {
-        let bytes = self.popped.iter().map(Popped::bytes).sum();
+        let bytes = self.popped.iter().map(PoppedElements::bytes).sum();
         pool.account_of(Consumer::UndeliveredElements).charge(bytes)
     }
 
@@ -101,7 +101,7 @@ impl UndeliveredPops {
         self.await_outcome(session).await;
         // The client's user may lack the permission to push, or may have been deleted.
         session.act_under(AclVersion::TRUSTED);
-        for call in self.popped.iter().rev().flat_map(Popped::return_commands) {
+        for call in self.popped.iter().rev().flat_map(PoppedElements::return_commands) {
             let key = call.args.as_args().at(1).escape_ascii();
             match submit_until_applied(session, &call, &sleep).await {
                 Ok(()) => tracing::debug!(db = call.db, %key, "returned an undelivered element"),
@@ -160,6 +160,6 @@ async fn submit_until_applied<F: Future<Output = ()>>(
     let schedule = |_: &Error, failures: u32| {
         (failures <= RETURN_RETRIES_MAX).then(|| RETURN_RETRY_PAUSE * failures.min(10))
     };
-    let outcome = RetryPolicy::for_undo(Operation::Write).run(schedule, sleep, attempt).await;
+    let outcome = RetryPolicy::for_undo(RequestKind::Write).run(schedule, sleep, attempt).await;
     outcome.map_err(|error| error.to_string())?
 }

@@ -16,7 +16,7 @@ use crate::double::DoubleText;
 /// The reply that an encoded list stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Shape {
+pub enum ReplyShape {
     /// A [`Reply::Array`].
     Array = b'*',
     /// A [`Reply::Set`].
@@ -74,7 +74,7 @@ impl ListEncoder {
         put_bulk(&mut self.bytes, bytes);
     }
 
-    /// Adds a value to a list of the shape [`Shape::Scored`].
+    /// Adds a value to a list of the shape [`ReplyShape::Scored`].
     #[inline]
     pub fn score(&mut self, score: f64) {
         self.bulk(DoubleText::new(score).as_bytes());
@@ -91,7 +91,7 @@ impl ListEncoder {
     }
 
     /// Returns the reply, and empties the encoder, which keeps its memory for the next list.
-    pub fn finish(&mut self, shape: Shape) -> Reply {
+    pub fn finish(&mut self, shape: ReplyShape) -> Reply {
         let bytes = [&self.bytes[..], &std::mem::take(&mut self.count).to_le_bytes()].concat();
         self.bytes.clear();
         Reply::Verbatim([shape as u8, 0, 0], bytes.into())
@@ -102,7 +102,7 @@ impl ListEncoder {
 #[derive(Clone, Copy, Debug)]
 pub struct EncodedList<'a> {
     /// The reply that the list stands for.
-    pub shape: Shape,
+    pub shape: ReplyShape,
     /// The number of elements. A key and its value count as two.
     pub count: usize,
     /// The elements as RESP2.
@@ -114,13 +114,13 @@ impl<'a> EncodedList<'a> {
     #[inline]
     pub fn of(reply: &'a Reply) -> Option<Self> {
         let Reply::Verbatim([letter, 0, 0], bytes) = reply else { return None };
-        let shapes = [Shape::Array, Shape::Set, Shape::Map, Shape::Scored];
+        let shapes = [ReplyShape::Array, ReplyShape::Set, ReplyShape::Map, ReplyShape::Scored];
         let shape = shapes.into_iter().find(|shape| *shape as u8 == *letter)?;
         let (elements, count) = bytes.split_last_chunk()?;
         Some(Self { shape, count: u32::from_le_bytes(*count) as usize, elements })
     }
 
-    /// The pairs of a list of the shape [`Shape::Map`] or [`Shape::Scored`].
+    /// The pairs of a list of the shape [`ReplyShape::Map`] or [`ReplyShape::Scored`].
     pub fn pairs(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         let mut rest = self.elements;
         std::iter::from_fn(move || Some((take_bulk(&mut rest)?, take_bulk(&mut rest)?)))
@@ -136,10 +136,12 @@ pub fn expand(reply: Reply) -> Reply {
     let bulk = |part| Reply::Bulk(bytes.slice_ref(part));
     let mut rest = list.elements;
     let expanded = match list.shape {
-        Shape::Array => take_items(bytes, &mut rest, list.count).map(Reply::Array),
-        Shape::Set => take_items(bytes, &mut rest, list.count).map(Reply::Set),
-        Shape::Map => Some(Reply::Map(list.pairs().map(|it| (bulk(it.0), bulk(it.1))).collect())),
-        Shape::Scored => {
+        ReplyShape::Array => take_items(bytes, &mut rest, list.count).map(Reply::Array),
+        ReplyShape::Set => take_items(bytes, &mut rest, list.count).map(Reply::Set),
+        ReplyShape::Map => {
+            Some(Reply::Map(list.pairs().map(|it| (bulk(it.0), bulk(it.1))).collect()))
+        }
+        ReplyShape::Scored => {
             Some(Reply::Map(list.pairs().map(|it| (bulk(it.0), score_of(it.1))).collect()))
         }
     };

@@ -78,9 +78,9 @@ fn backtrack(mut pattern: &[u8], mut text: &[u8], mut steps: usize) -> Option<bo
         {
             steps = steps.checked_sub(pattern.len() - tail.len())?;
             let is_taken = match next {
-                Element::Any => true,
-                Element::Byte(literal) => literal == *byte,
-                Element::Class { is_negated } => is_listed != is_negated,
+                ByteMatcher::Any => true,
+                ByteMatcher::Byte(literal) => literal == *byte,
+                ByteMatcher::Class { is_negated } => is_listed != is_negated,
             };
             if is_taken {
                 (pattern, text) = (tail, text_tail);
@@ -95,7 +95,7 @@ fn backtrack(mut pattern: &[u8], mut text: &[u8], mut steps: usize) -> Option<bo
 }
 
 /// A part of a pattern that matches exactly one byte.
-enum Element {
+enum ByteMatcher {
     Any,
     Byte(u8),
     Class { is_negated: bool },
@@ -103,13 +103,13 @@ enum Element {
 
 /// Splits `pattern`, which must not start with `*`, into its first element and the rest. Calls
 /// `list` with each range of a character class.
-fn element(pattern: &[u8], list: impl FnMut(u8, u8)) -> Option<(Element, &[u8])> {
+fn element(pattern: &[u8], list: impl FnMut(u8, u8)) -> Option<(ByteMatcher, &[u8])> {
     Some(match pattern {
         [] => return None,
-        [b'?', tail @ ..] => (Element::Any, tail),
-        [b'[', b'^', tail @ ..] => (Element::Class { is_negated: true }, class(tail, list)),
-        [b'[', tail @ ..] => (Element::Class { is_negated: false }, class(tail, list)),
-        [b'\\', literal, tail @ ..] | [literal, tail @ ..] => (Element::Byte(*literal), tail),
+        [b'?', tail @ ..] => (ByteMatcher::Any, tail),
+        [b'[', b'^', tail @ ..] => (ByteMatcher::Class { is_negated: true }, class(tail, list)),
+        [b'[', tail @ ..] => (ByteMatcher::Class { is_negated: false }, class(tail, list)),
+        [b'\\', literal, tail @ ..] | [literal, tail @ ..] => (ByteMatcher::Byte(*literal), tail),
     })
 }
 
@@ -153,7 +153,7 @@ pub fn covered_prefix(pattern: &[u8]) -> Option<Cow<'_, [u8]>> {
         if rest.starts_with(b"*") {
             return None;
         }
-        let (Element::Byte(byte), tail) = element(rest, |_, _| ())? else { return None };
+        let (ByteMatcher::Byte(byte), tail) = element(rest, |_, _| ())? else { return None };
         prefix.to_mut().push(byte);
         rest = tail;
     }

@@ -52,17 +52,17 @@ pub struct UserLoad {
 }
 
 #[derive(Debug, Default)]
-struct History {
+struct LoadHistory {
     total: Load,
     by_second: BTreeMap<u64, Load>,
 }
 
 /// The write load of a node by user. A clone refers to the same ledger.
 #[derive(Clone, Debug, Default)]
-pub struct LoadByUser(Arc<Mutex<BTreeMap<Bytes, History>>>);
+pub struct LoadByUser(Arc<Mutex<BTreeMap<Bytes, LoadHistory>>>);
 
 impl LoadByUser {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Bytes, History>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Bytes, LoadHistory>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -13,7 +13,7 @@ use crate::Error;
 
 /// What a second execution of a request would do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum RequestKind {
     /// The request changes nothing.
     Read,
     /// The write has an idempotency key, so the cluster detects a duplicate and returns the
@@ -25,7 +25,7 @@ pub enum Operation {
 
 /// On whose behalf a request is submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
+enum Requester {
     Client,
     Undo,
 }
@@ -33,14 +33,14 @@ enum Purpose {
 /// The properties of a request that determine whether a retry is safe.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryPolicy {
-    operation: Operation,
-    purpose: Purpose,
+    operation: RequestKind,
+    purpose: Requester,
 }
 
 impl RetryPolicy {
     /// The policy for a client's request. The client receives any failure, and can retry itself.
-    pub fn for_client(operation: Operation) -> Self {
-        Self { operation, purpose: Purpose::Client }
+    pub fn for_client(operation: RequestKind) -> Self {
+        Self { operation, purpose: Requester::Client }
     }
 
     /// The policy for a write with which the node undoes the request of a client that has left:
@@ -50,17 +50,17 @@ impl RetryPolicy {
     /// the write, so giving up would lose a job or block a lock. The write is also an unlikely
     /// cause of the leader's failure: a follower rejects a whole batch if one of its commands is
     /// suspect, and an undo only reverses a write that a leader has already applied.
-    pub fn for_undo(operation: Operation) -> Self {
-        Self { operation, purpose: Purpose::Undo }
+    pub fn for_undo(operation: RequestKind) -> Self {
+        Self { operation, purpose: Requester::Undo }
     }
 
     /// Returns whether the request may be submitted again after it has failed with `error`.
     pub fn allows(self, error: &Error) -> bool {
         match error {
             // A request that has crashed one leader would crash each of its successors.
-            Error::NotApplied { .. } if error.is_suspect() => self.purpose == Purpose::Undo,
+            Error::NotApplied { .. } if error.is_suspect() => self.purpose == Requester::Undo,
             Error::NotApplied { .. } | Error::Overloaded { .. } => true,
-            Error::Unknown { .. } => self.operation != Operation::Write,
+            Error::Unknown { .. } => self.operation != RequestKind::Write,
             Error::Stopped { .. } => false,
         }
     }
@@ -88,7 +88,7 @@ impl RetryPolicy {
             };
             failures += 1;
             let pause = if self.allows(&error) { schedule(&error, failures) } else { None };
-            if self.operation != Operation::Read && matches!(error, Error::Unknown { .. }) {
+            if self.operation != RequestKind::Read && matches!(error, Error::Unknown { .. }) {
                 unknown_outcome = Some(error.clone());
             }
             match pause {

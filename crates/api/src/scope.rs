@@ -19,8 +19,8 @@ mod refused;
 mod resubmission;
 
 pub use self::commands::{is_scoped_by_first_key, matched_start, named_keys, searched_prefixes};
-pub use self::compound::Denial;
-pub use self::decision::{ClientRequest, Decision, Recipients, decide};
+pub use self::compound::CallRejection;
+pub use self::decision::{BroadcastTargets, ClientRequest, RoutingDecision, decide};
 pub use self::derived_keys::{DERIVED_KEYS_FORMAT, check_derived_key};
 pub use self::errors::{is_cross_slot, search_in_several_shards, several_slots};
 pub use self::full::FullScope;

@@ -12,7 +12,7 @@ use crate::size;
 /// Accesses one field of [`LiveSettings`] as a number of bytes or milliseconds. A size of 0 means
 /// that the setting has no value.
 #[derive(Clone, Copy, Debug)]
-pub struct Field {
+pub struct FieldAccessor {
     /// Reads the field.
     pub get: fn(&LiveSettings) -> u64,
     /// Writes the field.
@@ -21,9 +21,9 @@ pub struct Field {
 
 /// The component that holds a setting's value, which determines how a change takes effect.
 #[derive(Clone, Copy, Debug)]
-pub enum Target {
+pub enum SettingOwner {
     /// The node's [`LiveSettings`].
-    Node(Field),
+    Node(FieldAccessor),
     /// The node's Redis front-end.
     FrontEnd,
     /// The log filter of the process.
@@ -51,7 +51,7 @@ pub enum Kind {
         /// The largest value.
         max: u64,
     },
-    /// A value that the setting's [`Target`] parses.
+    /// A value that the setting's [`SettingOwner`] parses.
     Custom,
 }
 
@@ -69,7 +69,7 @@ pub struct Definition {
     /// The type and range of the value.
     pub kind: Kind,
     /// The component that holds the value.
-    pub target: Target,
+    pub target: SettingOwner,
     /// The flag's default. Empty if there is none, or if the default depends on the machine.
     pub default: &'static str,
     /// The placeholder for the flag's value in the help, or `None` if the setting has no flag.
@@ -79,7 +79,7 @@ pub struct Definition {
 }
 
 impl Definition {
-    const fn new(name: &'static str, help: &'static str, target: Target) -> Self {
+    const fn new(name: &'static str, help: &'static str, target: SettingOwner) -> Self {
         Self {
             name,
             redis_name: None,
@@ -98,13 +98,13 @@ impl Definition {
         name: &'static str,
         placeholder: &'static str,
         help: &'static str,
-        target: Target,
+        target: SettingOwner,
     ) -> Self {
         Self { placeholder: Some(placeholder), ..Self::new(name, help, target) }
     }
 
     /// A Redis setting that has no flag.
-    const fn config(name: &'static str, help: &'static str, target: Target) -> Self {
+    const fn config(name: &'static str, help: &'static str, target: SettingOwner) -> Self {
         Self::new(name, help, target).in_redis(name)
     }
 
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn every_field_reads_back_what_was_written() {
         for definition in ALL {
-            let Target::Node(field) = definition.target else { continue };
+            let SettingOwner::Node(field) = definition.target else { continue };
             let mut live = LiveSettings::default();
             for number in [1 << 30, 0] {
                 (field.set)(&mut live, number);

@@ -23,10 +23,10 @@ mod tests;
 mod txn_limits;
 pub mod watch;
 
-pub use client::{Client, Failure, NoticeSource, RetryTimeout, first};
-pub use footprint::{Footprint, UsedRange};
+pub use client::{Client, Failure, RetryTimeout, WatchReceiver, first};
+pub use footprint::{AccessSet, RangeAccess};
 pub use key_range::KeyRange;
-pub use ranges::Ranges;
+pub use ranges::RangeSet;
 pub use refusal::{ALARM_RAISED, Refusal};
 pub use request::{
     Changes, Compact, Compare, CompareOp, CompareTarget, DeleteRange, Import, ImportStep,

@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use crate::commands::content;
-use crate::flags::table::{CommandTable, Completion, Flag, REST_SEPARATOR, ValueKind};
+use crate::flags::table::{CommandSpec, Completion, Flag, REST_SEPARATOR, ValueKind};
 use crate::flags::{COMMANDS, GROUPS, foreign};
 use crate::settings::layers::{Layer, Source, truth};
 
@@ -18,7 +18,7 @@ use crate::settings::layers::{Layer, Source, truth};
 #[derive(Debug)]
 pub(crate) struct Invocation {
     /// The command.
-    pub(crate) table: &'static CommandTable,
+    pub(crate) table: &'static CommandSpec,
     /// The flags that were given.
     pub(crate) flags: Layer,
 }
@@ -26,7 +26,7 @@ pub(crate) struct Invocation {
 /// The purpose for which the clap command tree is built. The tree for parsing omits the allowed
 /// values, because values from all sources are validated later. The other trees list them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TreePurpose {
+pub(crate) enum ClapTreeMode {
     /// Parses a command line, or prints help.
     Parse,
     /// Generates shell completions.
@@ -36,7 +36,7 @@ pub(crate) enum TreePurpose {
 }
 
 /// Builds the clap tree of all commands.
-pub(crate) fn tree(purpose: TreePurpose) -> Command {
+pub(crate) fn tree(purpose: ClapTreeMode) -> Command {
     let commands = top_level(purpose);
     Command::new("quorate")
         .help_template(overview::template(&commands))
@@ -45,13 +45,13 @@ pub(crate) fn tree(purpose: TreePurpose) -> Command {
         .after_help("To try a three-node cluster on this host, run: quorate demo")
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .disable_help_subcommand(purpose != TreePurpose::Parse)
+        .disable_help_subcommand(purpose != ClapTreeMode::Parse)
         .max_term_width(100)
         .subcommands(commands)
 }
 
 /// Builds the top-level commands in table order. A group takes the position of its first command.
-fn top_level(purpose: TreePurpose) -> Vec<Command> {
+fn top_level(purpose: ClapTreeMode) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     for table in COMMANDS {
         let Some((group, name)) = table.name.split_once(' ') else {
@@ -79,7 +79,7 @@ fn group(name: &'static str) -> Command {
         .disable_help_subcommand(true)
 }
 
-fn subcommand(name: &'static str, table: &'static CommandTable, purpose: TreePurpose) -> Command {
+fn subcommand(name: &'static str, table: &'static CommandSpec, purpose: ClapTreeMode) -> Command {
     let after = match content::help(table) {
         Some(omitted) => format!("{}\n\n{omitted}", table.after),
         None => table.after.to_owned(),
@@ -107,7 +107,7 @@ fn summary(help: &str) -> &str {
     end.and_then(|end| help.get(..end)).unwrap_or(help).trim_end_matches('.')
 }
 
-fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
+fn arg(table: &CommandSpec, flag: &'static Flag) -> Arg {
     let default = match flag.default {
         "" => String::new(),
         default => format!(" [default: {default}]"),
@@ -133,14 +133,14 @@ fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
 }
 
 /// Adds the possible values to `arg`.
-fn offered(flag: &Flag, arg: Arg, purpose: TreePurpose) -> Arg {
+fn offered(flag: &Flag, arg: Arg, purpose: ClapTreeMode) -> Arg {
     match (purpose, flag.kind, flag.offer) {
-        (TreePurpose::Parse, ..) => arg,
+        (ClapTreeMode::Parse, ..) => arg,
         // A shell would offer the value after a space, where it is not accepted.
-        (TreePurpose::Complete, ValueKind::Switch, _) => {
+        (ClapTreeMode::Complete, ValueKind::Switch, _) => {
             Arg::new(flag.name).long(flag.name).help(flag.help).action(ArgAction::SetTrue)
         }
-        (_, _, Completion::OneOf(words)) | (TreePurpose::Complete, _, Completion::Also(words)) => {
+        (_, _, Completion::OneOf(words)) | (ClapTreeMode::Complete, _, Completion::Also(words)) => {
             arg.value_parser(PossibleValuesParser::new(words))
         }
         (_, _, Completion::File) => arg.value_hint(ValueHint::FilePath),
@@ -183,7 +183,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     {
         return Err(wrong_usage(crate::flags::SERVE, &text));
     }
-    let matches = match tree(TreePurpose::Parse).try_get_matches_from(&args) {
+    let matches = match tree(ClapTreeMode::Parse).try_get_matches_from(&args) {
         Ok(matches) => matches,
         Err(error) => second_reading(&args, error)?,
     };
@@ -192,7 +192,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         None => find(name).zip(Some(matches)),
     });
     let (table, matches) = found.ok_or_else(|| {
-        tree(TreePurpose::Parse).error(ErrorKind::MissingSubcommand, "a command is missing")
+        tree(ClapTreeMode::Parse).error(ErrorKind::MissingSubcommand, "a command is missing")
     })?;
     Ok(Invocation { table, flags: layer(table, matches) })
 }
@@ -224,13 +224,13 @@ fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, c
     if joined.len() == args.len() {
         return Err(error);
     }
-    tree(TreePurpose::Parse)
+    tree(ClapTreeMode::Parse)
         .try_get_matches_from(&joined)
         .or_else(|error| second_reading(&joined, error))
 }
 
 /// Returns `args` with each `--switch true` rewritten as `--switch=true`.
-fn with_values_of_switches(table: &CommandTable, args: &[OsString]) -> Vec<OsString> {
+fn with_values_of_switches(table: &CommandSpec, args: &[OsString]) -> Vec<OsString> {
     let is_switch = |arg: &OsString| {
         let flag = arg.to_str().and_then(|arg| table.flag(arg.strip_prefix("--")?));
         flag.is_some_and(|flag| flag.kind == ValueKind::Switch)
@@ -248,11 +248,11 @@ fn with_values_of_switches(table: &CommandTable, args: &[OsString]) -> Vec<OsStr
     joined
 }
 
-fn find(name: &str) -> Option<&'static CommandTable> {
+fn find(name: &str) -> Option<&'static CommandSpec> {
     COMMANDS.iter().copied().find(|table| table.name == name)
 }
 
-fn layer(table: &CommandTable, matches: &ArgMatches) -> Layer {
+fn layer(table: &CommandSpec, matches: &ArgMatches) -> Layer {
     let mut layer = Layer::new(Source::Flag);
     for flag in table.flags() {
         if let Some(values) = matches.get_many::<String>(flag.name) {
@@ -267,13 +267,13 @@ fn layer(table: &CommandTable, matches: &ArgMatches) -> Layer {
 }
 
 /// Formats `text` as a clap error, which includes the command's usage.
-pub(crate) fn wrong_usage(table: &CommandTable, text: &str) -> clap::Error {
-    let mut root = tree(TreePurpose::Parse);
+pub(crate) fn wrong_usage(table: &CommandSpec, text: &str) -> clap::Error {
+    let mut root = tree(ClapTreeMode::Parse);
     root.build();
     let found = table.name.split(' ').try_fold(&mut root, Command::find_subcommand_mut);
     match found {
         Some(command) => command.error(ErrorKind::ValueValidation, text),
-        None => tree(TreePurpose::Parse).error(ErrorKind::ValueValidation, text),
+        None => tree(ClapTreeMode::Parse).error(ErrorKind::ValueValidation, text),
     }
 }
 
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn clap_accepts_the_command_tree() {
-        for purpose in [TreePurpose::Parse, TreePurpose::Complete, TreePurpose::Read] {
+        for purpose in [ClapTreeMode::Parse, ClapTreeMode::Complete, ClapTreeMode::Read] {
             tree(purpose).debug_assert();
         }
     }
@@ -384,7 +384,7 @@ mod tests {
 
     #[test]
     fn help_has_each_heading_once_and_the_short_one_is_short() {
-        let help = |table: &CommandTable, flag| {
+        let help = |table: &CommandSpec, flag| {
             let args: Vec<_> = ["quorate"].into_iter().chain(table.name.split(' ')).collect();
             parsed(&[&args[..], &[flag]].concat()).unwrap_err().to_string()
         };

@@ -25,14 +25,14 @@ use std::time::{Duration, Instant};
 use quorate_env::Env;
 use quorate_env::real::Executor;
 
-use crate::commands::status::View;
+use crate::commands::status::StatusView;
 use crate::failure::Failure;
 use crate::flags::DEMO;
 use crate::settings::layers::{Layer, Layers};
-use crate::stop::{self, Shutdown};
+use crate::stop::{self, ShutdownFlag};
 use drill::{DemoState, SharedDemo};
 use nodes::Nodes;
-use plan::Plan;
+use plan::DemoConfig;
 use quorate_client::report::Report;
 use watch::ClusterState;
 
@@ -51,7 +51,7 @@ const DEVELOPMENT_BUILD: &str =
 /// The flags are wrong, or the cluster does not start.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let env = Layer::of_env(DEMO, |name| std::env::var_os(name))?;
-    let plan = Plan::make(&Layers::new(DEMO, vec![flags, env, Layer::of_defaults(DEMO)]))?;
+    let plan = DemoConfig::make(&Layers::new(DEMO, vec![flags, env, Layer::of_defaults(DEMO)]))?;
     if cfg!(debug_assertions) {
         writeln!(std::io::stderr(), "{DEVELOPMENT_BUILD}")?;
     }
@@ -60,7 +60,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     executor.run(play(plan, &stop, out))
 }
 
-async fn play(plan: Plan, stop: &Shutdown, out: &mut dyn Write) -> Result<(), Failure> {
+async fn play(plan: DemoConfig, stop: &ShutdownFlag, out: &mut dyn Write) -> Result<(), Failure> {
     let env = quorate::env::real::env();
     let listener = plan.listen_for_drill(&env)?;
     let verb = if plan.resumes() { "Resuming" } else { "Starting" };
@@ -92,11 +92,11 @@ async fn show(
     env: &Env,
     drill: &SharedDemo,
     (report, invitation): (&Report, &str),
-    stop: &Shutdown,
+    stop: &ShutdownFlag,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     writeln!(out)?;
-    for line in View::of(report.clone()).lines() {
+    for line in StatusView::of(report.clone()).lines() {
         writeln!(out, "{line}")?;
     }
     writeln!(out)?;
@@ -115,9 +115,9 @@ async fn show(
 /// Waits until all nodes are ready, and returns the leader's report. Returns `None` if interrupted.
 async fn wait_until_ready(
     env: &Env,
-    plan: &Plan,
+    plan: &DemoConfig,
     nodes: &mut Nodes,
-    stop: &Shutdown,
+    stop: &ShutdownFlag,
     out: &mut dyn Write,
 ) -> Result<Option<Report>, Failure> {
     let deadline = Instant::now() + START_TIME;
@@ -164,7 +164,7 @@ fn has_all(nodes: &Nodes, report: &Report) -> bool {
     })
 }
 
-fn invitation(plan: &Plan, nodes: &Nodes, report: &Report, drill: &str) -> String {
+fn invitation(plan: &DemoConfig, nodes: &Nodes, report: &Report, drill: &str) -> String {
     let leader = report.leading().map_or("", |leader| &leader.id);
     let pid = nodes.iter().find(|node| node.id == leader).map_or(0, |node| node.pid);
     let port = |number: Option<&usize>| plan.port(number.copied().unwrap_or(1));

@@ -33,77 +33,80 @@ pub(crate) mod table;
 mod user;
 mod versioned;
 
-use self::table::CommandTable;
+use self::table::CommandSpec;
 
 /// Runs a node.
-pub(crate) const SERVE: &CommandTable = &serve::TABLE;
+pub(crate) const SERVE: &CommandSpec = &serve::TABLE;
 /// The keys in a node's configuration file that only client commands read.
-pub(crate) const FOR_TOOLS: &CommandTable = &CommandTable {
-    families: &[table::Family { heading: "Options", flags: &[shared::TLS_CA, shared::TLS_NAME] }],
+pub(crate) const FOR_TOOLS: &CommandSpec = &CommandSpec {
+    families: &[table::FlagGroup {
+        heading: "Options",
+        flags: &[shared::TLS_CA, shared::TLS_NAME],
+    }],
     ..serve::TABLE
 };
 /// Prints a value.
-pub(crate) const GET: &CommandTable = &data::GET;
+pub(crate) const GET: &CommandSpec = &data::GET;
 /// Sets a value.
-pub(crate) const SET: &CommandTable = &data::SET;
+pub(crate) const SET: &CommandSpec = &data::SET;
 /// Deletes keys.
-pub(crate) const DEL: &CommandTable = &data::DEL;
+pub(crate) const DEL: &CommandSpec = &data::DEL;
 /// Lists keys.
-pub(crate) const KEYS: &CommandTable = &data::KEYS;
+pub(crate) const KEYS: &CommandSpec = &data::KEYS;
 /// Sends commands.
-pub(crate) const SHELL: &CommandTable = &data::SHELL;
+pub(crate) const SHELL: &CommandSpec = &data::SHELL;
 /// Prints changes of versioned keys.
-pub(crate) const WATCH: &CommandTable = &versioned::WATCH;
+pub(crate) const WATCH: &CommandSpec = &versioned::WATCH;
 /// Runs a command under a lock.
-pub(crate) const LOCK: &CommandTable = &versioned::LOCK;
+pub(crate) const LOCK: &CommandSpec = &versioned::LOCK;
 /// Lists leases.
-pub(crate) const LEASES: &CommandTable = &data::LEASES;
+pub(crate) const LEASES: &CommandSpec = &data::LEASES;
 /// Lists locks.
-pub(crate) const LOCKS: &CommandTable = &data::LOCKS;
+pub(crate) const LOCKS: &CommandSpec = &data::LOCKS;
 /// Shows a cluster.
-pub(crate) const STATUS: &CommandTable = &status::TABLE;
+pub(crate) const STATUS: &CommandSpec = &status::TABLE;
 /// Shows the slow commands of all members.
-pub(crate) const SLOWLOG: &CommandTable = &status::SLOWLOG;
+pub(crate) const SLOWLOG: &CommandSpec = &status::SLOWLOG;
 /// Shows the clients of all members.
-pub(crate) const CLIENTS: &CommandTable = &status::CLIENTS;
+pub(crate) const CLIENTS: &CommandSpec = &status::CLIENTS;
 /// Shows the shards.
-pub(crate) const SHARD_LIST: &CommandTable = &shard::LIST;
+pub(crate) const SHARD_LIST: &CommandSpec = &shard::LIST;
 /// Asks a node whether it is healthy.
-pub(crate) const HEALTH: &CommandTable = &health::TABLE;
+pub(crate) const HEALTH: &CommandSpec = &health::TABLE;
 /// Looks for problems of a cluster.
-pub(crate) const DOCTOR: &CommandTable = &doctor::TABLE;
+pub(crate) const DOCTOR: &CommandSpec = &doctor::TABLE;
 /// Makes a new cluster from the data of a surviving node.
-pub(crate) const RECOVER: &CommandTable = &recover::TABLE;
+pub(crate) const RECOVER: &CommandSpec = &recover::TABLE;
 /// Fetches a backup from a node.
-pub(crate) const BACKUP_CREATE: &CommandTable = &backup::CREATE;
+pub(crate) const BACKUP_CREATE: &CommandSpec = &backup::CREATE;
 /// Lists scheduled backups.
-pub(crate) const BACKUP_LIST: &CommandTable = &backup::LIST;
+pub(crate) const BACKUP_LIST: &CommandSpec = &backup::LIST;
 /// Searches an archive.
-pub(crate) const BACKUP_LOG: &CommandTable = &backup::LOG;
+pub(crate) const BACKUP_LOG: &CommandSpec = &backup::LOG;
 /// Checks a backup.
-pub(crate) const BACKUP_VERIFY: &CommandTable = &backup::VERIFY;
+pub(crate) const BACKUP_VERIFY: &CommandSpec = &backup::VERIFY;
 /// Makes a new cluster from a backup.
-pub(crate) const BACKUP_RESTORE: &CommandTable = &backup::RESTORE;
+pub(crate) const BACKUP_RESTORE: &CommandSpec = &backup::RESTORE;
 /// Makes a key for backups.
-pub(crate) const BACKUP_KEYGEN: &CommandTable = &backup::KEYGEN;
+pub(crate) const BACKUP_KEYGEN: &CommandSpec = &backup::KEYGEN;
 /// Copies the data of Redis into a cluster.
-pub(crate) const IMPORT: &CommandTable = &import::TABLE;
+pub(crate) const IMPORT: &CommandSpec = &import::TABLE;
 /// Writes the data of a cluster to a file for Redis.
-pub(crate) const EXPORT: &CommandTable = &export::TABLE;
+pub(crate) const EXPORT: &CommandSpec = &export::TABLE;
 /// Shows the log in a directory.
-pub(crate) const INSPECT_LOG: &CommandTable = &inspect::LOG;
+pub(crate) const INSPECT_LOG: &CommandSpec = &inspect::LOG;
 /// Shows the snapshots in a directory.
-pub(crate) const INSPECT_SNAPSHOT: &CommandTable = &inspect::SNAPSHOT;
+pub(crate) const INSPECT_SNAPSHOT: &CommandSpec = &inspect::SNAPSHOT;
 /// Shows the state in a directory.
-pub(crate) const INSPECT_ENGINE: &CommandTable = &inspect::ENGINE;
+pub(crate) const INSPECT_ENGINE: &CommandSpec = &inspect::ENGINE;
 /// Prints completions for a shell.
-pub(crate) const COMPLETIONS: &CommandTable = &shell::COMPLETIONS;
+pub(crate) const COMPLETIONS: &CommandSpec = &shell::COMPLETIONS;
 /// Prints manual pages.
-pub(crate) const MAN: &CommandTable = &shell::MAN;
+pub(crate) const MAN: &CommandSpec = &shell::MAN;
 /// Runs a small cluster on this machine.
-pub(crate) const DEMO: &CommandTable = &demo::TABLE;
+pub(crate) const DEMO: &CommandSpec = &demo::TABLE;
 /// All commands.
-pub(crate) const COMMANDS: &[&CommandTable] = &[
+pub(crate) const COMMANDS: &[&CommandSpec] = &[
     SERVE,
     &connection::SAVE,
     &connection::SHOW,

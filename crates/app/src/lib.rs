@@ -126,7 +126,7 @@ fn run_command(args: Vec<std::ffi::OsString>, version: &'static str) -> ExitCode
 }
 
 /// Reports a failure, unless the command has done so.
-fn exit_code(table: &flags::table::CommandTable, outcome: Result<(), Failure>) -> ExitCode {
+fn exit_code(table: &flags::table::CommandSpec, outcome: Result<(), Failure>) -> ExitCode {
     match outcome {
         Ok(()) | Err(Failure::OutputClosed) => ExitCode::SUCCESS,
         Err(Failure::Usage(text)) => told(&cli::wrong_usage(table, &text)),

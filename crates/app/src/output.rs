@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::settings;
 use crate::settings::layers::{Layer, Layers};
 
@@ -71,7 +71,7 @@ impl<W: Write> Write for TrackedStdout<W> {
 
 /// Whether the output must be JSON, also when the command fails. False if the value is wrong, or if
 /// the output is a backup.
-pub(crate) fn is_for_programs(table: &'static CommandTable, flags: &Layer) -> bool {
+pub(crate) fn is_for_programs(table: &'static CommandSpec, flags: &Layer) -> bool {
     if table.flag("output").is_none() || flags.get("file") == Some("-") {
         return false;
     }

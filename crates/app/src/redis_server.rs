@@ -170,7 +170,7 @@ impl NodeHooks for RedisNode<'_> {
         let files = self.config.files.clone();
         let settings = self.config.location();
         let (saved_ms, target) = (files.saved_ms(), files.export_target()?);
-        let store: quorate_resp::StoreDump = Box::new(move |backup, is_append_only| {
+        let store: quorate_resp::StoreDumpFn = Box::new(move |backup, is_append_only| {
             let files = DataFiles { is_append_only, ..files.clone() };
             let (sender, stored) = oneshot::channel();
             Box::pin(async move {

@@ -25,11 +25,11 @@ use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, Env, ServeError, Server};
 use quorate_api::Api;
 use quorate_api::versioned::first;
-use quorate_backup::{Plan, ScheduleRunner};
+use quorate_backup::{Plan, SchedulerHandle};
 use quorate_client::progress;
 use tokio::sync::mpsc;
 
-use self::keeper::{RunningNode, SettingsTask, Sources};
+use self::keeper::{RunningNode, SettingSources, SettingsTask};
 use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::{FOR_TOOLS, SERVE};
@@ -37,7 +37,7 @@ use crate::settings::cluster_wide::ClusterWide;
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::stored::Stored;
 use crate::settings::{REQUIREPASS, Settings, file, path};
-use crate::stop::Shutdown;
+use crate::stop::ShutdownFlag;
 use crate::{private, stop};
 
 /// How often the shard replicas are polled to see whether they have loaded their data.
@@ -138,7 +138,8 @@ pub(crate) fn run_in(
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    let live = (Sources { flags, base, stored, on_disk, cluster_wide, hangups }, refilter, backups);
+    let live =
+        (SettingSources { flags, base, stored, on_disk, cluster_wide, hangups }, refilter, backups);
     let served = quorate_env::real::run(serve(server, (tls, members), audit, live, stop, hooks));
     served.map_err(|error| told(&format!("can't start the runtime: {error}")))?
 }
@@ -187,8 +188,8 @@ async fn serve(
     mut config: quorate::ServerConfig,
     (tls, members): (Option<Tls>, Option<(MemberFiles, Renewal)>),
     audit: Option<AuditLog>,
-    (sources, refilter, plan): (Sources, logging::SetFilterFn, Option<Plan>),
-    stop: Shutdown,
+    (sources, refilter, plan): (SettingSources, logging::SetFilterFn, Option<Plan>),
+    stop: ShutdownFlag,
     hooks: Option<&dyn NodeHooks>,
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
@@ -230,7 +231,7 @@ async fn serve(
         server.addrs().join(", ")
     );
     password.into_iter().for_each(|password| password_change::apply(&env, &server, &dir, password));
-    let mut backups = ScheduleRunner::new(
+    let mut backups = SchedulerHandle::new(
         (server.handle(), server.node().archive_errands()),
         dir.clone(),
         on_data_volume,
@@ -269,7 +270,7 @@ async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
     notify::tell(notify::State::Ready);
 }
 
-async fn run_until(server: &Server, mut stop: Shutdown, hooks: Option<&dyn NodeHooks>) -> End {
+async fn run_until(server: &Server, mut stop: ShutdownFlag, hooks: Option<&dyn NodeHooks>) -> End {
     let mut is_closed = false;
     let asked = async {
         first(stop.asked(), server.front_ends().0.shutdown_requested()).await;

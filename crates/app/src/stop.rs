@@ -20,11 +20,11 @@ const ECHO: Duration = Duration::from_millis(500);
 
 /// A handle that reports whether a shutdown has been requested.
 #[derive(Clone, Debug)]
-pub(crate) struct Shutdown {
+pub(crate) struct ShutdownFlag {
     asked: watch::Receiver<bool>,
 }
 
-impl Shutdown {
+impl ShutdownFlag {
     /// Waits until the process must stop.
     pub(crate) async fn asked(&mut self) {
         // The sender lives as long as the process.
@@ -69,7 +69,7 @@ impl Signals {
 ///
 /// # Errors
 /// The system can't provide a thread or a handler.
-pub(crate) fn on_signals(with_eof: bool, reload: Option<ReloadFn>) -> io::Result<Shutdown> {
+pub(crate) fn on_signals(with_eof: bool, reload: Option<ReloadFn>) -> io::Result<ShutdownFlag> {
     let (sender, asked) = watch::channel(false);
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let signals = {
@@ -92,7 +92,7 @@ pub(crate) fn on_signals(with_eof: bool, reload: Option<ReloadFn>) -> io::Result
         })?;
     }
     spawn("signals", move || listen(&runtime, signals, &sender))?;
-    Ok(Shutdown { asked })
+    Ok(ShutdownFlag { asked })
 }
 
 /// Runs `clean_up` when a signal arrives. If `clean_up` returns true, the process exits

@@ -46,7 +46,7 @@ pub use self::listing::runs_after;
 pub(crate) use self::reading::contents_of;
 use self::reading::read_entries;
 pub use self::spans::{RestorableSpan, end_of_all, goes_on_after, spans, spans_with_shards};
-pub use self::state::{BuiltCluster, RebuiltState, state_at};
+pub use self::state::{RebuiltCluster, RebuiltState, state_at};
 pub use self::target::Target;
 pub use self::time::{exact_time, parse_time};
 pub(crate) use self::upkeep::restorable_with_shards;

@@ -49,9 +49,11 @@ impl Keys {
     /// Writing the header to `output` failed.
     pub fn encrypt<W: Write>(&self, output: W) -> io::Result<EncryptWriter<W>> {
         let output = CountingWriter { output, bytes: 0 };
-        let Some(key) = self.encrypting() else { return Ok(EncryptWriter(Output::Plain(output))) };
+        let Some(key) = self.encrypting() else {
+            return Ok(EncryptWriter(InnerWriter::Plain(output)));
+        };
         let encryptor = Encryptor::with_recipients(iter::once(key)).map_err(io::Error::other)?;
-        Ok(EncryptWriter(Output::Age(encryptor.wrap_output(output)?)))
+        Ok(EncryptWriter(InnerWriter::Age(encryptor.wrap_output(output)?)))
     }
 
     /// Returns a reader of the decrypted content of `input`. Every byte that it returns is
@@ -114,14 +116,14 @@ impl<W: Write> Write for CountingWriter<W> {
     }
 }
 
-enum Output<W> {
+enum InnerWriter<W> {
     Plain(CountingWriter<W>),
     Age(StreamWriter<CountingWriter<W>>),
 }
 
 /// A writer that encrypts a file. Without [`EncryptWriter::end`], readers reject the file as
 /// truncated.
-pub struct EncryptWriter<W>(Output<W>);
+pub struct EncryptWriter<W>(InnerWriter<W>);
 
 impl<W> fmt::Debug for EncryptWriter<W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -136,16 +138,16 @@ impl<W: Write> EncryptWriter<W> {
     /// The output failed.
     pub fn end(self) -> io::Result<(W, u64)> {
         let CountingWriter { output, bytes } = match self.0 {
-            Output::Plain(output) => output,
-            Output::Age(writer) => writer.finish()?,
+            InnerWriter::Plain(output) => output,
+            InnerWriter::Age(writer) => writer.finish()?,
         };
         Ok((output, bytes))
     }
 
     fn writer(&mut self) -> &mut dyn Write {
         match &mut self.0 {
-            Output::Plain(output) => output,
-            Output::Age(writer) => writer,
+            InnerWriter::Plain(output) => output,
+            InnerWriter::Age(writer) => writer,
         }
     }
 }

@@ -31,7 +31,7 @@ use quorate_api::backup::{BackupStatus, Failure, History, Schedule, ShardHistory
 use quorate_api::status::Role;
 use quorate_api::{CommandId, Handle, Status, command};
 
-use self::record::HistoryClient;
+use self::record::RecordClient;
 use self::work::{Progress, RestorableRange};
 use crate::archive::{Uploader, contents_of};
 use crate::{Destination, File, Name, Retention};
@@ -81,7 +81,7 @@ impl Plan {
 
 /// Runs scheduled backups according to a plan, which may change, until the node stops.
 #[derive(Debug)]
-pub struct ScheduleRunner {
+pub struct SchedulerHandle {
     node: Handle,
     volume: DataVolume,
     /// Sends new plans to the scheduler thread, which starts with the first plan.
@@ -89,7 +89,7 @@ pub struct ScheduleRunner {
     uploader: Uploader,
 }
 
-impl ScheduleRunner {
+impl SchedulerHandle {
     /// Creates a scheduler without a plan. It keeps `on_data_volume` true while the destination is
     /// on the same volume as `data_dir`. `errands` receives the node's archive requests.
     pub fn new(
@@ -115,7 +115,7 @@ impl ScheduleRunner {
         let Some(plan) = plan else { return Ok(()) };
         let scheduler = Scheduler {
             plan,
-            record: HistoryClient::new(self.node.clone())?,
+            record: RecordClient::new(self.node.clone())?,
             volume: self.volume.clone(),
             worker: None,
             pruned_for: None,
@@ -149,7 +149,7 @@ impl DataVolume {
 
 struct Scheduler {
     plan: Plan,
-    record: HistoryClient,
+    record: RecordClient,
     volume: DataVolume,
     /// The most recent worker thread. While it is still running, this member starts no other work.
     worker: Option<JoinHandle<()>>,

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use quorate_rdb::Quoted;
+use quorate_rdb::QuotedName;
 
 const REFUSES: &str = "refuses";
 
@@ -65,5 +65,5 @@ impl StepError {
 
 /// Names a key in a message.
 pub fn key_name(db: u64, key: &[u8]) -> String {
-    format!("key {} of database {db}", Quoted(key))
+    format!("key {} of database {db}", QuotedName(key))
 }

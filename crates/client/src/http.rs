@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 pub use self::cluster::Cluster;
 pub use self::operation::{EmptyResponse, Operation, RequestError, Response};
-use crate::{Attempt, Login, Nodes, advice};
+use crate::{Attempt, FailoverList, Login, advice};
 
 /// The default request timeout. A membership change needs a committed entry, and may wait for an
 /// election.
@@ -27,7 +27,7 @@ const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A node's address, and the password for it.
 #[derive(Clone, Debug)]
-pub struct Server {
+pub struct NodeEndpoint {
     /// `host:port`.
     pub addr: String,
     /// The user and its password.
@@ -67,7 +67,7 @@ impl HttpResponse {
     }
 }
 
-impl Server {
+impl NodeEndpoint {
     /// Selects the first of `addrs` that is ready, or else the first that responds. The request
     /// itself goes to only one node, because a change must not be sent twice.
     ///
@@ -91,7 +91,7 @@ impl Server {
                 Err(_) => Attempt::Failed(format!("{addr}: the request timed out")),
             }
         };
-        Nodes::new(addrs.to_vec()).on_any(visit).await
+        FailoverList::new(addrs.to_vec()).on_any(visit).await
     }
 
     /// Sends `METHOD /path`, with `body` if that is not null.
@@ -103,7 +103,8 @@ impl Server {
         response.map(|response| response.json).map_err(|error| error.to_string())
     }
 
-    /// Like [`Server::ask`], but has no timeout, and returns the response whatever its status.
+    /// Like [`NodeEndpoint::ask`], but has no timeout, and returns the response whatever its
+    /// status.
     ///
     /// # Errors
     /// The node did not respond. The error text contains the reason.

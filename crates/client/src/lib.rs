@@ -1,7 +1,8 @@
 //! Connects the commands of the `quorate` binary to a cluster, and displays replies and progress.
 //!
-//! [`Nodes`] selects the node. [`redis::Cluster`] and [`http::Cluster`] add authentication, and
-//! retry a request on another node when that is safe. Error messages refer to the binary's flags.
+//! [`FailoverList`] selects the node. [`redis::Cluster`] and [`http::Cluster`] add authentication,
+//! and retry a request on another node when that is safe. Error messages refer to the binary's
+//! flags.
 
 pub mod advice;
 pub mod cause;
@@ -17,5 +18,5 @@ pub mod report;
 pub mod shown;
 
 pub use login::Login;
-pub use nodes::{Attempt, Nodes};
+pub use nodes::{Attempt, FailoverList};
 pub use quorate_cluster::content;

@@ -18,7 +18,7 @@ const SHORT_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The members of a cluster, by name, and the connections to them.
 #[derive(Debug)]
-pub struct Members {
+pub struct MemberConnections {
     env: Env,
     login: Option<Login>,
     /// The report of the node that provided the member list.
@@ -46,7 +46,7 @@ pub struct MemberResponse {
     pub replies: Vec<Value>,
 }
 
-impl Members {
+impl MemberConnections {
     /// Fetches the member list from one of `addrs`. A node outside any cluster counts as the only
     /// member.
     ///

@@ -24,13 +24,13 @@ impl<T> From<Result<T, String>> for Attempt<T> {
 
 /// A list of node addresses. A command keeps using the current node until that node fails.
 #[derive(Clone, Debug)]
-pub struct Nodes {
+pub struct FailoverList {
     addrs: Vec<String>,
     /// The number of failovers so far.
     changes: Cell<usize>,
 }
 
-impl Nodes {
+impl FailoverList {
     /// Creates the list, with the first of `addrs` as the current node.
     pub fn new(addrs: Vec<String>) -> Self {
         Self { addrs, changes: Cell::new(0) }
@@ -91,7 +91,7 @@ impl Nodes {
         weak.ok_or_else(|| failures.join("; "))
     }
 
-    /// Like [`Nodes::on_any`], for a blocking `visit`.
+    /// Like [`FailoverList::on_any`], for a blocking `visit`.
     ///
     /// # Errors
     /// No node responded.
@@ -111,13 +111,13 @@ impl Nodes {
 mod tests {
     use super::*;
 
-    fn three() -> Nodes {
-        Nodes::new(["a", "b", "c"].map(str::to_owned).into())
+    fn three() -> FailoverList {
+        FailoverList::new(["a", "b", "c"].map(str::to_owned).into())
     }
 
     /// Simulates a request. Nodes in `done` succeed, nodes in `weak` have no majority, and the rest
     /// are down.
-    fn ask(nodes: &Nodes, done: &str, weak: &str) -> Result<String, String> {
+    fn ask(nodes: &FailoverList, done: &str, weak: &str) -> Result<String, String> {
         nodes.on_any_blocking(|addr| match addr.to_owned() {
             addr if done.contains(&addr) => Attempt::Done(addr),
             addr if weak.contains(&addr) => Attempt::Weak(addr),

@@ -11,7 +11,7 @@ pub use quorate_cluster::doctor::{Member, Report};
 use quorate_env::Env;
 use quorate_resp::{Client, Value};
 
-use crate::http::Server;
+use crate::http::NodeEndpoint;
 use crate::{Login, advice};
 
 /// A node that needs longer than this to connect or to answer counts as unreachable.
@@ -120,7 +120,7 @@ async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<NodeCo
     };
     // Fall back to HTTP. Other commands need the HTTP port, so that port must work for all
     // commands.
-    let server = Server { addr: addr.to_owned(), login: login.cloned() };
+    let server = NodeEndpoint { addr: addr.to_owned(), login: login.cloned() };
     let Ok(answer) = server.exchange(env, "GET /v1/node", &serde_json::Value::Null).await else {
         return Err(text);
     };

@@ -83,7 +83,7 @@ fn name_of_keys(kind: Kind) -> &'static str {
 
 /// Whether a tool copies one kind of content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Coverage {
+pub enum ToolSupport {
     /// The tool copies the content.
     Included,
     /// The tool copies the content only if the user passes this flag.

@@ -17,7 +17,7 @@ mod shards;
 mod splits;
 mod spread;
 
-pub use self::finding::{Finding, State};
+pub use self::finding::{Finding, Severity};
 pub use self::load::{NodeLoad, UserUsage};
 pub use self::presentation::findings_in_metrics;
 pub use self::report::{Member, Report, ReportedAlarm};

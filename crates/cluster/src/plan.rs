@@ -21,9 +21,9 @@ use quorate_api::namespace::Namespaces;
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
 
-use self::proposals::Benefit;
+use self::proposals::SplitThresholds;
 pub use self::recorder::{Recorder, Visibility};
-use self::rules::Rules;
+use self::rules::RoutingRules;
 pub use self::summary::Summary;
 use crate::documents::binary::Binary;
 use crate::documents::plan::Plan;
@@ -33,7 +33,7 @@ pub const WATCH_MAX: Duration = Duration::from_secs(3600);
 
 /// A planned change of the namespaces. The default value changes nothing.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Change<'a> {
+pub struct NamespaceChange<'a> {
     /// The prefixes of the namespace, or none for the default namespace.
     pub prefixes: &'a [Prefix],
     /// True if the namespace will be spread by hash slots.
@@ -42,27 +42,31 @@ pub struct Change<'a> {
 
 /// The splits that a plan proposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Selection {
+pub enum ProposalFilter {
     /// Only the splits that can raise throughput, given the load and the CPU cores.
     Helpful,
     /// Every split that breaks no observed request.
     All,
 }
 
-/// The layouts before and after a [`Change`], under which a watch routes each request.
+/// The layouts before and after a [`NamespaceChange`], under which a watch routes each request.
 #[derive(Clone, Debug)]
-pub struct Layouts(Rules);
+pub struct LayoutPair(RoutingRules);
 
 /// The current namespaces, the future namespaces and the cache list, as nodes exchange them.
-pub type EncodedTables = Box<[Binary; 3]>;
+pub type EncodedLayouts = Box<[Binary; 3]>;
 
-impl Layouts {
+impl LayoutPair {
     /// Applies `change` to the cluster's `map`.
     ///
     /// # Errors
     /// The change is impossible.
-    pub fn new(map: &ShardMap, caches: PrefixSet, change: Change<'_>) -> Result<Self, String> {
-        let mut rules = Rules::new(map, caches);
+    pub fn new(
+        map: &ShardMap,
+        caches: PrefixSet,
+        change: NamespaceChange<'_>,
+    ) -> Result<Self, String> {
+        let mut rules = RoutingRules::new(map, caches);
         let namespace = rules.separate(change.prefixes)?;
         if change.spreads {
             rules.future = rules.future.with_spread(namespace);
@@ -76,17 +80,17 @@ impl Layouts {
     }
 
     /// Encodes the tables for another node.
-    pub fn encode(&self) -> EncodedTables {
-        let Rules { current, future, caches, .. } = &self.0;
+    pub fn encode(&self) -> EncodedLayouts {
+        let RoutingRules { current, future, caches, .. } = &self.0;
         let caches = Vec::from_iter(caches.iter().map(|(prefix, ())| prefix.clone()));
         let tables = [current.encode(), future.encode(), Prefix::encode_all(&caches)];
         Box::new(tables.map(|bytes| Binary(bytes.into())))
     }
 
-    /// Reads what [`Layouts::encode`] wrote.
+    /// Reads what [`LayoutPair::encode`] wrote.
     pub fn decode(is_sharded: bool, [current, future, caches]: &[Binary; 3]) -> Option<Self> {
         let caches = Prefix::decode_all(&caches.0)?.into_iter().map(|prefix| (prefix, ()));
-        Some(Self(Rules {
+        Some(Self(RoutingRules {
             is_sharded,
             current: Namespaces::decode(&current.0)?,
             future: Namespaces::decode(&future.0)?,
@@ -112,7 +116,7 @@ pub struct ObservedTraffic {
 
 impl ObservedTraffic {
     /// Starts the result of a watch that lasts for `duration`.
-    pub fn new(layouts: &Layouts, duration: Duration) -> Self {
+    pub fn new(layouts: &LayoutPair, duration: Duration) -> Self {
         let labels = layouts.0.labels();
         Self { labels, duration, summary: Summary::default(), unwatched: BTreeMap::new() }
     }
@@ -128,12 +132,12 @@ impl ObservedTraffic {
     }
 
     /// Proposes splits of the cluster whose root group has `status`.
-    pub fn propose(&mut self, status: &Status, selection: Selection) -> Plan {
+    pub fn propose(&mut self, status: &Status, selection: ProposalFilter) -> Plan {
         let benefit = match selection {
-            Selection::All => Benefit::ANY,
-            Selection::Helpful => {
+            ProposalFilter::All => SplitThresholds::ANY,
+            ProposalFilter::Helpful => {
                 let shards_max = self.summary.cores.map(|cores| shards_for_cores(status, cores));
-                Benefit::new(self.duration, shards_max)
+                SplitThresholds::new(self.duration, shards_max)
             }
         };
         let map = status.layout.as_ref().map(|layout| layout.map.clone()).unwrap_or_default();

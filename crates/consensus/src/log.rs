@@ -67,7 +67,7 @@ pub use state::PossibleEntryLoss;
 pub use torn_write::TruncationReason;
 
 use crate::id::{GroupId, Index, Term};
-use index::{GroupEntryIndex, LiveCounts};
+use index::{GroupEntryIndex, LiveEntryCounter};
 use queue::WriteQueue;
 
 /// Identifies a submitted batch. The IDs (also called tickets) increase in the order of submission.
@@ -206,7 +206,7 @@ impl Log {
         batch.check(&known)?;
         let ticket = self.queue.next_ticket();
         let group = self.groups.entry(batch.group).or_default();
-        let sink = &mut LiveCounts { segments: &mut self.queue.segments, batch: ticket.0 };
+        let sink = &mut LiveEntryCounter { segments: &mut self.queue.segments, batch: ticket.0 };
         group.submitted(&batch, sink);
         self.queue.push(ticket, batch, bytes);
         while self.queue.step(&mut self.groups) {}

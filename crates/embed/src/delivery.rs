@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use quorate_api::delivery::{ClientPresence, Pop, Recipient, UndeliveredPops};
+use quorate_api::delivery::{BlockingPop, ClientPresence, Recipient, UndeliveredPops};
 use quorate_api::{Reply, Session};
 use quorate_env::Env;
 use tokio::sync::{Notify, watch};
@@ -24,7 +24,7 @@ impl AckHandle {
 /// Tracks, on the node's thread, whether the caller of a blocking command has received the reply.
 #[derive(Debug)]
 pub(crate) struct AckTracker {
-    pop: Option<Pop>,
+    pop: Option<BlockingPop>,
     has_received: watch::Receiver<bool>,
     /// Notified when the node has waited too long for a majority to confirm the blocking command's
     /// outcome. The caller then receives `Error::Unknown`.
@@ -34,7 +34,7 @@ pub(crate) struct AckTracker {
 impl AckTracker {
     /// Creates the tracker for one blocking command, and the handle with which the caller confirms
     /// that it has received the reply.
-    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, AckHandle) {
+    pub(crate) fn new(pop: Option<BlockingPop>) -> (Arc<Self>, AckHandle) {
         let (receipt, has_received) = watch::channel(false);
         (Arc::new(Self { pop, has_received, timed_out: Notify::new() }), AckHandle(receipt))
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use quorate_api::Api;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
-use quorate_etcd::{Code, Options, Origin, Server, Status, gateway};
-use quorate_http::{BodyError, Mount, MountRequest};
+use quorate_etcd::{ClientInfo, Code, Options, Server, Status, gateway};
+use quorate_http::{BodyError, MountRequest, MountedService};
 use quorate_node::Config;
 use tokio::sync::mpsc;
 
@@ -42,11 +42,11 @@ pub(crate) fn server(
     Server::new(api, env.clone(), options)
 }
 
-/// Returns the `Mount` through which the HTTP server hands over requests for the etcd JSON
+/// Returns the `MountedService` through which the HTTP server hands over requests for the etcd JSON
 /// gateway's paths, and the receiver of these requests.
-pub(crate) fn mount() -> (Mount, mpsc::Receiver<MountRequest>) {
+pub(crate) fn mount() -> (MountedService, mpsc::Receiver<MountRequest>) {
     let (requests, arriving) = mpsc::channel(REQUESTS_MAX);
-    let mount = Mount {
+    let mount = MountedService {
         takes: gateway::takes,
         is_open_ended: gateway::is_open_ended,
         unavailable: gateway::unavailable,
@@ -65,7 +65,7 @@ pub(crate) fn serve_gateway(
     let throttle = Rc::clone(&protocol_servers.throttle);
     Box::pin(async move {
         while let Some(MountRequest { head, peer, body, respond }) = all.recv().await {
-            let origin = Origin {
+            let origin = ClientInfo {
                 addr: peer.addr.clone(),
                 certified_names: peer.certified_names.clone(),
                 is_encrypted: peer.is_encrypted,

@@ -9,7 +9,7 @@ use quorate_api::{Api as _, Session};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_resp::{ConnectionThreadApi, ThreadContext};
-use quorate_shards::{FrontRouter, MainThread};
+use quorate_shards::{IoThreadRouter, MainThread};
 
 use crate::member::NodeApiProxy;
 
@@ -19,7 +19,7 @@ const READY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Lets the Redis server of an additional connection thread open sessions on that thread's shard
 /// router.
-struct RouterSessionOpener(FrontRouter);
+struct RouterSessionOpener(IoThreadRouter);
 
 impl ConnectionThreadApi for RouterSessionOpener {
     fn open(&self) -> Box<dyn Session> {
@@ -72,7 +72,7 @@ pub(crate) async fn run(
 
 async fn run_front(env: Env, front: ThreadContext, main_thread: MainThread) {
     let connect = || -> Box<dyn ConnectionThreadApi> {
-        Box::new(RouterSessionOpener(FrontRouter::start(main_thread.clone())))
+        Box::new(RouterSessionOpener(IoThreadRouter::start(main_thread.clone())))
     };
     first(main_thread.stopped(), front.run(env, connect)).await;
 }

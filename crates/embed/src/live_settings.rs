@@ -3,7 +3,7 @@
 
 use quorate_api::buffers::Pool;
 use quorate_api::settings::{
-    ALL, CLIENT_OUTPUT_BUFFER_LIMIT, Definition, Field, MAX_MEMORY, Target,
+    ALL, CLIENT_OUTPUT_BUFFER_LIMIT, Definition, FieldAccessor, MAX_MEMORY, SettingOwner,
 };
 use quorate_node::config::live_settings;
 use quorate_node::{Config, Node};
@@ -15,7 +15,7 @@ use crate::member::NodeApiProxy;
 /// name in Redis.
 pub(crate) fn in_config(member: &NodeApiProxy, config: &Config) -> Vec<ConfigParameter> {
     let settings = ALL.iter().filter_map(|definition| match definition.target {
-        Target::Node(field) if definition.redis_name.is_some() => {
+        SettingOwner::Node(field) if definition.redis_name.is_some() => {
             Some(setting(definition, field, member, config))
         }
         _ => None,
@@ -33,7 +33,7 @@ pub(crate) fn output_limits(pool: &Pool) -> ConfigParameter {
 
 fn setting(
     definition: &'static Definition,
-    field: Field,
+    field: FieldAccessor,
     member: &NodeApiProxy,
     config: &Config,
 ) -> ConfigParameter {

@@ -29,7 +29,7 @@ use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, Node};
-use quorate_shards::{Clients, Machine, Router};
+use quorate_shards::{Router, SessionFactory, ShardHost};
 use tokio::sync::watch;
 
 use crate::listen::ProtocolServers;
@@ -47,13 +47,13 @@ struct ApiProxyState {
     node: OnceCell<Node>,
     /// Opens client sessions that the shard router takes over if the cluster becomes sharded. Set
     /// only if the node supports sharding.
-    clients: OnceCell<Clients>,
+    clients: OnceCell<SessionFactory>,
     may_get_shards: bool,
     /// True once the node knows whether its cluster is sharded.
     is_settled: Cell<bool>,
     /// The handle to this node's replicas of all Raft groups, and the shard router. Set once the
     /// node is sharded.
-    routed: OnceCell<(Machine, Rc<dyn Api>)>,
+    routed: OnceCell<(ShardHost, Rc<dyn Api>)>,
     /// The maximum number of keys tracked for client-side caching. The value is saved so that a
     /// shard router that starts later gets the same limit.
     tracked_keys_max: Cell<usize>,
@@ -104,7 +104,7 @@ impl NodeApiProxy {
     /// Attaches `node`, which has loaded its data, and wakes the tasks that wait for the node.
     pub(crate) fn starts(&self, node: Node) {
         if self.0.may_get_shards {
-            self.0.clients.get_or_init(|| Clients::new(&self.0.env, node.clone()));
+            self.0.clients.get_or_init(|| SessionFactory::new(&self.0.env, node.clone()));
         }
         assert!(self.0.node.set(node).is_ok(), "a member starts once");
         self.settle();
@@ -132,7 +132,7 @@ impl NodeApiProxy {
 
     /// Returns the opener of client sessions that a shard router can take over. Returns `None`
     /// while the node is loading its data, or if the node does not support sharding.
-    pub(crate) fn clients(&self) -> Option<&Clients> {
+    pub(crate) fn clients(&self) -> Option<&SessionFactory> {
         self.0.clients.get()
     }
 
@@ -151,7 +151,7 @@ impl NodeApiProxy {
         };
         if let Some(clients) = self.0.clients.get().filter(|_| shards > 0) {
             self.0.routed.get_or_init(|| {
-                let machine = Machine::start(&self.0.env, node.clone());
+                let machine = ShardHost::start(&self.0.env, node.clone());
                 let router = Router::start(clients, machine.clone());
                 router.limit_tracking(self.0.tracked_keys_max.get());
                 (machine, router)
@@ -171,19 +171,19 @@ impl NodeApiProxy {
 
     /// Opens a session, or returns `None` while the node is loading its data.
     fn open_session(&self) -> Option<Box<dyn Session>> {
-        self.0.clients.get().map(Clients::open).or_else(|| self.node().map(Api::open))
+        self.0.clients.get().map(SessionFactory::open).or_else(|| self.node().map(Api::open))
     }
 
     /// Returns the handle to this node's replicas of all Raft groups, or `None` if the node is not
     /// sharded.
-    pub(crate) fn machine(&self) -> Option<&Machine> {
+    pub(crate) fn machine(&self) -> Option<&ShardHost> {
         self.settle();
         self.0.routed.get().map(|(machine, _)| machine)
     }
 
     /// Waits, possibly forever, until the cluster is sharded or has begun its first split into
     /// shards.
-    pub(crate) async fn with_shards(&self) -> &Machine {
+    pub(crate) async fn with_shards(&self) -> &ShardHost {
         self.started().await;
         if let Some(node) = self.node() {
             node.gets_shards().await;

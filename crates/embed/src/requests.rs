@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::channels::PubSubReply;
-use quorate_api::retry::{Operation, RetryPolicy};
+use quorate_api::retry::{RequestKind, RetryPolicy};
 use quorate_api::{
     AdminReply, AdminRequest, Answer, Api, Backup, Consistency, OwnedCall, Reply, Session, Status,
     Topic, Transaction,
@@ -45,7 +45,7 @@ pub(crate) enum CommandOrTransaction {
 }
 
 impl CommandOrTransaction {
-    fn operation(&self) -> Operation {
+    fn operation(&self) -> RequestKind {
         let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
         let (is_write, idempotency) = match self {
             Self::Call(call) => (writes(call), &call.idempotency),
@@ -54,9 +54,9 @@ impl CommandOrTransaction {
             }
         };
         match idempotency {
-            _ if !is_write => Operation::Read,
-            Some(_) => Operation::IdempotentWrite,
-            None => Operation::Write,
+            _ if !is_write => RequestKind::Read,
+            Some(_) => RequestKind::IdempotentWrite,
+            None => RequestKind::Write,
         }
     }
 }
@@ -230,7 +230,7 @@ async fn administer(
         let (now, pause) = (clock.now(), backoff(failures));
         (now + pause + now.since(attempt_start.get()) < deadline).then_some(pause)
     };
-    let policy = RetryPolicy::for_client(Operation::Write);
+    let policy = RetryPolicy::for_client(RequestKind::Write);
     let reply = policy.run(schedule, |pause| clock.sleep(pause), attempt).await?;
     if matches!(reply, AdminReply::Refused(_)) {
         return Ok(reply);
@@ -263,7 +263,7 @@ async fn back_up(
         let pause = backoff(failures);
         (clock.now() + pause < timeouts.last_start(deadline)).then_some(pause)
     };
-    let policy = RetryPolicy::for_client(Operation::Read);
+    let policy = RetryPolicy::for_client(RequestKind::Read);
     let beginning = policy.run(schedule, |pause| clock.sleep(pause), attempt);
     if let Some(result) = unless_cancelled(&mut answer, beginning).await {
         drop(answer.send(result.map_err(Error::from)));
@@ -343,8 +343,8 @@ async fn execute(
     let last_start = timeouts.last_start(deadline);
     let operation = submission.operation();
     let timed_out = || match operation {
-        Operation::Read => quorate_api::Error::not_applied("the read timed out"),
-        Operation::IdempotentWrite | Operation::Write => quorate_api::Error::unknown(TIMED_OUT),
+        RequestKind::Read => quorate_api::Error::not_applied("the read timed out"),
+        RequestKind::IdempotentWrite | RequestKind::Write => quorate_api::Error::unknown(TIMED_OUT),
     };
     let attempt = async || {
         submit(env, session, submission, deadline).await.unwrap_or_else(|| Err(timed_out()))

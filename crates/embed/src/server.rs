@@ -23,7 +23,7 @@ use quorate_env::Env;
 use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::Protocol;
 use quorate_env::tasks::Task;
-use quorate_http::{Certificates, MountRequest, Pipe};
+use quorate_http::{CertificateProvider, MountRequest, Pipe};
 use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, Node, Passwords, Secret, StartError};
 use quorate_resp::ConfigParameter;
@@ -125,7 +125,7 @@ pub enum End {
 /// ```
 pub struct Server {
     env: Env,
-    host: Host,
+    host: HostKind,
     node: Node,
     member: NodeApiProxy,
     resp: Rc<quorate_resp::PerThreadServer>,
@@ -160,7 +160,7 @@ const PIPES_MAX: usize = quorate_api::limits::CONNECTIONS_MAX;
 
 /// The kind of program that runs a server.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Host {
+enum HostKind {
     /// An application, whose errors advise the library's methods instead of the binary's commands.
     Application,
     Binary,
@@ -207,7 +207,7 @@ impl Server {
     /// # Errors
     /// Returns a [`ServeError`] if a listener cannot be opened or the node fails to start.
     pub fn start(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, Audit::default(), Host::Application)?;
+        let (node, server) = Self::listen(env, config, Audit::default(), HostKind::Application)?;
         Ok(server(Node::start(env, node).map_err(translate_start_error)?))
     }
 
@@ -222,7 +222,7 @@ impl Server {
         config: ServerConfig,
         start: impl FnOnce(Config) -> Result<Node, StartError>,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, Audit::default(), Host::Simulator)?;
+        let (node, server) = Self::listen(env, config, Audit::default(), HostKind::Simulator)?;
         Ok(server(start(node)?))
     }
 
@@ -245,7 +245,7 @@ impl Server {
         config: ServerConfig,
         audit: Audit,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, audit, Host::Application)?;
+        let (node, server) = Self::listen(env, config, audit, HostKind::Application)?;
         Ok(server(Node::start_async(env, node).await.map_err(translate_start_error)?))
     }
 
@@ -259,7 +259,7 @@ impl Server {
         config: ServerConfig,
         audit: Audit,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, audit, Host::Binary)?;
+        let (node, server) = Self::listen(env, config, audit, HostKind::Binary)?;
         Ok(server(Node::start_async(env, node).await?))
     }
 
@@ -269,7 +269,7 @@ impl Server {
         env: &Env,
         config: ServerConfig,
         audit: Audit,
-        host: Host,
+        host: HostKind,
     ) -> Result<(Config, impl FnOnce(Node) -> Self), ServeError> {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
@@ -321,7 +321,7 @@ impl Server {
         };
         member.count_in(&protocol_servers);
         let ports = || bound.iter().chain(&for_probes);
-        if host != Host::Simulator && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
+        if host != HostKind::Simulator && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
             tasks.extend(tasks_for_http(env, &protocol_servers, opened, mounted));
         }
         let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
@@ -407,8 +407,8 @@ impl Server {
         poll_fn(|cx| {
             if let Poll::Ready(reason) = living.as_mut().poll(cx) {
                 return Poll::Ready(End::Stopped(match self.host {
-                    Host::Application => translate(reason).into_owned(),
-                    Host::Binary | Host::Simulator => reason,
+                    HostKind::Application => translate(reason).into_owned(),
+                    HostKind::Binary | HostKind::Simulator => reason,
                 }));
             }
             ending.as_mut().poll(cx).map(|()| End::ShutDown)
@@ -649,7 +649,7 @@ fn encrypting(env: &Env, secret: Secret) -> Result<Secret, ServeError> {
 }
 
 /// Returns a function that lists the certificates that this node presents to clients and members.
-fn certificates(env: &Env, node: &Config) -> Certificates {
+fn certificates(env: &Env, node: &Config) -> CertificateProvider {
     let (net, cipher) = (Arc::clone(&env.net), node.secret.cipher().cloned());
     Arc::new(move || {
         let mut all = net.certificates();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::command::{self, Family, Flags};
-use quorate_api::delivery::{Pop, consumes};
+use quorate_api::delivery::{BlockingPop, consumes};
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, ErrorCode, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
@@ -250,7 +250,7 @@ impl Store {
         let reply = match &submission {
             CommandOrTransaction::Call(call) if consumes(&call.as_call()) => {
                 let (caller, receipt) =
-                    AckTracker::new(Pop::of(call.db, call.spec, call.args.as_args()));
+                    AckTracker::new(BlockingPop::of(call.db, call.spec, call.args.as_args()));
                 let reply = self
                     .ask(|answer| StoreRequest::Consume(submission, caller, timeout, answer))
                     .await;

@@ -11,7 +11,7 @@ use quorate_env::clock::Mono;
 use quorate_env::net::Certificate;
 use quorate_env::tasks::Task;
 use quorate_env::{Clock, Env};
-use quorate_http::{Certificates, Options};
+use quorate_http::{CertificateProvider, Options};
 use quorate_tls::Expiry;
 use tokio::sync::watch;
 
@@ -36,7 +36,7 @@ pub(crate) fn of(options: &Options, node: &Handle, env: &Env) -> Vec<Task> {
 }
 
 /// Periodically logs a warning for each certificate that has expired or expires soon.
-async fn of_certificates(certificates: Certificates, clock: Arc<dyn Clock>) {
+async fn of_certificates(certificates: CertificateProvider, clock: Arc<dyn Clock>) {
     let mut warned = ExpiryWarnings::default();
     // End the task if the node has no certificates, because none can be added while the node runs.
     while let all @ [_, ..] = certificates().as_slice() {

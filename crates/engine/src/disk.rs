@@ -61,13 +61,13 @@ use self::below::DiskScan;
 use self::cache::RecordCache;
 pub use self::factory::{DiskFactory, DiskOptions};
 use self::held::PinnedRecords;
-use self::marks::MarkTable;
+use self::marks::PresenceTable;
 use self::ranges::RangeCache;
-use self::read_only::DiskCopy;
+use self::read_only::ReadOnlyState;
 use self::resident::MemoryLayers;
-use self::upkeep::{DiskSpace, DueWork, Report, RunningWork, TickState, changes_in};
+use self::upkeep::{DiskSpace, DueWork, RunningWork, TickState, WorkReport, changes_in};
 use self::view::DiskView;
-use self::wire::Meta;
+use self::wire::TreeMeta;
 use crate::background::{Background, RangeGrouping};
 use crate::engine::{
     Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View, Visitor,
@@ -110,7 +110,7 @@ pub struct DiskEngine {
     whole: DiskOptions,
     parts: u16,
     /// Caches that were replaced by a resize, and wait to be freed on another thread.
-    replaced: Vec<(RecordCache, MarkTable)>,
+    replaced: Vec<(RecordCache, PresenceTable)>,
     /// The memory of dropped overlays that is still to be freed. Each queue stays here as long as a
     /// view may add to it.
     garbage: Vec<ReclaimQueue>,
@@ -128,7 +128,7 @@ pub struct DiskEngine {
     epoch: u64,
     flushes: u64,
     figures: TreeStats,
-    outcomes: (mpsc::Sender<Report>, mpsc::Receiver<Report>),
+    outcomes: (mpsc::Sender<WorkReport>, mpsc::Receiver<WorkReport>),
     note: Vec<u8>,
     failed: Option<EngineError>,
     waited_reads: Cell<u64>,
@@ -150,7 +150,7 @@ impl fmt::Debug for DiskEngine {
 }
 
 impl DiskEngine {
-    fn new(base: DiskTree, meta: Meta, whole: DiskOptions, parts: u16) -> Self {
+    fn new(base: DiskTree, meta: TreeMeta, whole: DiskOptions, parts: u16) -> Self {
         let options = whole.part(parts);
         let note = base.home().note();
         let figures = base.figures();
@@ -158,7 +158,7 @@ impl DiskEngine {
             resident: MemoryLayers {
                 cache: RecordCache::new(options.record_cache_bytes()),
                 ranges: RangeCache::new(options.range_cache_bytes()),
-                marks: MarkTable::new(options.marks_bytes()),
+                marks: PresenceTable::new(options.marks_bytes()),
                 recent: MemoryEngine::new(),
                 flushing: None,
                 held: PinnedRecords::default(),
@@ -473,7 +473,7 @@ impl Engine for DiskEngine {
     }
 
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
-        let copy = ReadOnlyCopy::new(DiskCopy::of(self)?, self);
+        let copy = ReadOnlyCopy::new(ReadOnlyState::of(self)?, self);
         self.is_away.set(true);
         Some(Box::new(copy))
     }
@@ -567,7 +567,7 @@ impl Engine for DiskEngine {
                 self.freeze();
             }
             let frozen = self.resident.flushing.as_ref().map(changes_in);
-            let meta = Meta { applied: self.flushing_applied };
+            let meta = TreeMeta { applied: self.flushing_applied };
             frozen.map_or(Ok(()), |changes| self.base.flush(&changes, meta))?;
             self.flushed();
         }

@@ -31,7 +31,7 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// A key range from `from` to `to` (excluded) that contains no record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Gap {
+pub(crate) struct EmptyRange {
     from: Vec<u8>,
     to: Vec<u8>,
     /// The approximate number of tombstones in the gap.
@@ -42,7 +42,7 @@ pub(crate) struct Gap {
 #[derive(Debug)]
 pub(crate) struct FoundGaps {
     /// The gaps, in key order.
-    gaps: Vec<Gap>,
+    gaps: Vec<EmptyRange>,
     /// The end of the noted keys when the view was taken. Keys after it may fall into these gaps.
     since: u64,
     noting: Arc<AtomicU64>,
@@ -50,9 +50,9 @@ pub(crate) struct FoundGaps {
 
 /// The gaps that an engine knows.
 #[derive(Debug, Default)]
-pub(crate) struct Gaps {
+pub(crate) struct GapCache {
     /// The gaps in key order. No two gaps are adjacent.
-    known: Arc<Vec<Gap>>,
+    known: Arc<Vec<EmptyRange>>,
     noted: RecentPuts,
     /// The number of tombstones that all scans have skipped. Every view that may still report a gap
     /// holds a clone, so the reference count shows whether puts must be tracked.
@@ -99,15 +99,15 @@ impl RecentPuts {
     }
 }
 
-impl Gaps {
+impl GapCache {
     /// Returns the number of tombstones that all scans have skipped.
     pub(crate) fn passed(&self) -> u64 {
         self.passed.load(Ordering::Relaxed)
     }
 
     /// The known gaps, for a visit of the present state.
-    pub(crate) fn known(&self) -> KnownGaps {
-        KnownGaps {
+    pub(crate) fn known(&self) -> GapView {
+        GapView {
             gaps: Arc::clone(&self.known),
             since: self.noted.end(),
             passed: Arc::clone(&self.passed),
@@ -136,7 +136,7 @@ impl Gaps {
     }
 
     /// Adds the gaps that a visit of the present state has found.
-    pub(crate) fn learn(&mut self, found: Vec<Gap>) {
+    pub(crate) fn learn(&mut self, found: Vec<EmptyRange>) {
         for gap in found {
             add(Arc::make_mut(&mut self.known), gap);
         }
@@ -166,10 +166,10 @@ impl Gaps {
 }
 
 /// Adds `new` to the sorted `known`, and merges it with any overlapping or adjacent gaps.
-pub(crate) fn add(known: &mut Vec<Gap>, new: Gap) {
+pub(crate) fn add(known: &mut Vec<EmptyRange>, new: EmptyRange) {
     let start = known.partition_point(|gap| gap.to < new.from);
     let end = known.partition_point(|gap| gap.from <= new.to);
-    let merged = known.drain(start..end).fold(new, |merged, gap| Gap {
+    let merged = known.drain(start..end).fold(new, |merged, gap| EmptyRange {
         from: merged.from.min(gap.from),
         to: merged.to.max(gap.to),
         passed: merged.passed + gap.passed,
@@ -179,7 +179,7 @@ pub(crate) fn add(known: &mut Vec<Gap>, new: Gap) {
 }
 
 /// Keeps at most [`GAPS_MAX`] gaps: those that save the most.
-fn forget_least(known: &mut Vec<Gap>) {
+fn forget_least(known: &mut Vec<EmptyRange>) {
     while known.len() > GAPS_MAX {
         let least = known.iter().enumerate().min_by_key(|(_, gap)| gap.passed);
         let least = least.map_or(0, |(at, _)| at);
@@ -188,8 +188,8 @@ fn forget_least(known: &mut Vec<Gap>) {
 }
 
 /// Splits the gap at `at`, so that it no longer contains `key`.
-fn cut(known: &mut Vec<Gap>, at: usize, key: &[u8]) {
-    let Gap { from, to, passed } = known.remove(at);
+fn cut(known: &mut Vec<EmptyRange>, at: usize, key: &[u8]) {
+    let EmptyRange { from, to, passed } = known.remove(at);
     let mut behind = key.to_vec();
     behind.push(0);
     let parts = [(behind, to), (from, key.to_vec())];
@@ -197,7 +197,7 @@ fn cut(known: &mut Vec<Gap>, at: usize, key: &[u8]) {
     let passed = passed / 2;
     for (from, to) in parts {
         if passed >= PASSED_MIN && from < to {
-            known.insert(at, Gap { from, to, passed });
+            known.insert(at, EmptyRange { from, to, passed });
         }
     }
     forget_least(known);
@@ -205,13 +205,13 @@ fn cut(known: &mut Vec<Gap>, at: usize, key: &[u8]) {
 
 /// The gaps of one state, for visits of it.
 #[derive(Clone, Debug)]
-pub(crate) struct KnownGaps {
-    gaps: Arc<Vec<Gap>>,
+pub(crate) struct GapView {
+    gaps: Arc<Vec<EmptyRange>>,
     since: u64,
     passed: Arc<AtomicU64>,
 }
 
-impl KnownGaps {
+impl GapView {
     /// Calls `part` for each stretch from `from` to `to` (empty: to the end) that is not a known
     /// gap, and returns the gaps that it found.
     pub(crate) fn visit_around(
@@ -219,7 +219,7 @@ impl KnownGaps {
         way: Direction,
         (from, to): (&[u8], &[u8]),
         mut part: impl FnMut(&[u8], &[u8], &mut GapFinder) -> Result<ControlFlow<()>, EngineError>,
-    ) -> Result<Vec<Gap>, EngineError> {
+    ) -> Result<Vec<EmptyRange>, EngineError> {
         let mut trail = GapFinder::new(way, if way == Direction::Up { from } else { to });
         let mut ended = ControlFlow::Continue(());
         let first = self.gaps.partition_point(|gap| gap.to.as_slice() <= from);
@@ -249,7 +249,7 @@ impl KnownGaps {
     }
 
     /// Wraps the `gaps` that a view has found, for reporting them to the engine.
-    pub(crate) fn found(&self, gaps: Vec<Gap>) -> FoundGaps {
+    pub(crate) fn found(&self, gaps: Vec<EmptyRange>) -> FoundGaps {
         FoundGaps { gaps, since: self.since, noting: Arc::clone(&self.passed) }
     }
 }
@@ -266,7 +266,7 @@ pub(crate) struct GapFinder {
     passed: u64,
     /// The number of tombstones skipped before the last record.
     all: u64,
-    found: Vec<Gap>,
+    found: Vec<EmptyRange>,
 }
 
 impl GapFinder {
@@ -305,7 +305,7 @@ impl GapFinder {
         let (edge, bound) = (std::mem::take(&mut self.edge), bound(self.way));
         let (from, to) = if self.way == Direction::Up { (edge, bound) } else { (bound, edge) };
         if from < to {
-            add(&mut self.found, Gap { from, to, passed });
+            add(&mut self.found, EmptyRange { from, to, passed });
         }
     }
 }
@@ -314,17 +314,17 @@ impl GapFinder {
 mod tests {
     use super::*;
 
-    fn gap(from: &str, to: &str, passed: u64) -> Gap {
-        Gap { from: from.into(), to: to.into(), passed }
+    fn gap(from: &str, to: &str, passed: u64) -> EmptyRange {
+        EmptyRange { from: from.into(), to: to.into(), passed }
     }
 
-    fn gaps(known: &[(&str, &str, u64)]) -> Gaps {
-        let mut gaps = Gaps::default();
+    fn gaps(known: &[(&str, &str, u64)]) -> GapCache {
+        let mut gaps = GapCache::default();
         gaps.learn(known.iter().map(|(from, to, passed)| gap(from, to, *passed)).collect());
         gaps
     }
 
-    fn parts(gaps: &Gaps, way: Direction, from: &str, to: &str) -> Vec<String> {
+    fn parts(gaps: &GapCache, way: Direction, from: &str, to: &str) -> Vec<String> {
         let mut parts = Vec::new();
         let visited =
             gaps.known().visit_around(way, (from.as_bytes(), to.as_bytes()), |from, to, _| {
@@ -375,7 +375,7 @@ mod tests {
 
     #[test]
     fn the_gap_with_the_fewest_tombstones_is_forgotten_first() {
-        let mut gaps = Gaps::default();
+        let mut gaps = GapCache::default();
         for n in 0..1000_u64 {
             gaps.learn(vec![gap(&format!("{n:04}a"), &format!("{n:04}b"), 64 + n * 7 % 1000)]);
         }
@@ -394,7 +394,7 @@ mod tests {
 
     #[test]
     fn a_gap_that_a_view_has_found_counts_unless_something_was_put_there_since() {
-        let mut gaps = Gaps::default();
+        let mut gaps = GapCache::default();
         gaps.put(b"d");
         let view = gaps.known();
         let found = || view.found(vec![gap("c", "f", 100), gap("m", "p", 100)]);
@@ -404,7 +404,7 @@ mod tests {
         gaps.put(b"z");
         gaps.admit(found());
         assert_eq!(*gaps.known, [gap("c", "f", 100)]);
-        let mut other = Gaps::default();
+        let mut other = GapCache::default();
         other.admit(found());
         assert_eq!(*other.known, [], "of another engine");
         for n in 0..NOTED_BYTES_MAX / 8 {

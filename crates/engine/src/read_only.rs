@@ -9,7 +9,7 @@ use crate::engine::{
 use crate::work::FetchResult;
 
 /// The engine-specific part of a read-only copy. The methods correspond to methods of [`Engine`].
-pub(crate) trait CopyState: Reader + Send {
+pub(crate) trait ReadOnlyBackend: Reader + Send {
     fn view(&self) -> Box<dyn View>;
     fn resident(&self) -> &dyn Reader;
     fn maintain(&mut self, _budget: usize) -> bool {
@@ -25,15 +25,15 @@ pub(crate) struct ReadOnlyCopy<S> {
     durable: u64,
     stats: EngineStats,
     note: Vec<u8>,
-    background: Option<PausedWork>,
+    background: Option<PausedBackground>,
 }
 
 /// The background interface of a read-only copy. It does no work until the engine returns.
-struct PausedWork {
+struct PausedBackground {
     has_space: bool,
 }
 
-impl Background for PausedWork {
+impl Background for PausedBackground {
     /// Keeps nothing. The records are read again when the engine returns.
     fn hold(&mut self, _: FetchResult) -> bool {
         false
@@ -44,7 +44,7 @@ impl Background for PausedWork {
     }
 }
 
-impl<S: CopyState> ReadOnlyCopy<S> {
+impl<S: ReadOnlyBackend> ReadOnlyCopy<S> {
     /// `state` is the present state of `engine`.
     pub(crate) fn new(state: S, engine: &dyn Engine) -> Self {
         Self {
@@ -53,12 +53,14 @@ impl<S: CopyState> ReadOnlyCopy<S> {
             durable: engine.durable_applied(),
             stats: engine.stats(),
             note: engine.note().to_vec(),
-            background: engine.background().map(|it| PausedWork { has_space: it.has_space() }),
+            background: engine
+                .background()
+                .map(|it| PausedBackground { has_space: it.has_space() }),
         }
     }
 }
 
-impl<S: CopyState> Reader for ReadOnlyCopy<S> {
+impl<S: ReadOnlyBackend> Reader for ReadOnlyCopy<S> {
     fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.state.get(key)
     }
@@ -98,7 +100,7 @@ impl<S: CopyState> Reader for ReadOnlyCopy<S> {
     }
 }
 
-impl<S: CopyState> Engine for ReadOnlyCopy<S> {
+impl<S: ReadOnlyBackend> Engine for ReadOnlyCopy<S> {
     fn put(&mut self, _: &[u8], _: Bytes) -> Result<(), EngineError> {
         panic!("a write to a read-only copy")
     }

@@ -13,7 +13,7 @@ use crate::engine::{
     ChangeVisitor, DeferReason, Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader,
     Step, View, Visitor, count_visited, sum_visited,
 };
-use crate::gaps::{GapFinder, Gaps};
+use crate::gaps::{GapCache, GapFinder};
 use crate::memory::{MemoryEngine, is_gone};
 use crate::patch::{Patch, Patched};
 use crate::way::Direction;
@@ -26,7 +26,7 @@ pub struct ScratchEngine {
     written: MemoryEngine,
     /// Values that were changed in part. `written` has an empty value for each of them.
     patched: BTreeMap<Vec<u8>, Arc<Patched>>,
-    gaps: RefCell<Gaps>,
+    gaps: RefCell<GapCache>,
     applied: u64,
     fetched: Arc<Mutex<FetchResult>>,
     redirect: Option<RangeRedirect>,

@@ -28,7 +28,7 @@ pub type PermitFuture = Pin<Box<dyn Future<Output = Permit> + Send>>;
 
 /// A handle for receiving the result of a submitted job.
 #[derive(Debug)]
-pub struct Job<T>(oneshot::Receiver<T>);
+pub struct JobHandle<T>(oneshot::Receiver<T>);
 
 impl Default for Worker {
     fn default() -> Self {
@@ -62,7 +62,7 @@ impl Worker {
         tasks: &dyn Tasks,
         permit: Option<Permit>,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Job<T> {
+    ) -> JobHandle<T> {
         let (sender, receiver) = oneshot::channel();
         // If the connection has closed, the result is dropped on the thread that created it.
         let job = move || drop(sender.send(work()));
@@ -78,7 +78,7 @@ impl Worker {
                 ));
             }
         }
-        Job(receiver)
+        JobHandle(receiver)
     }
 
     /// Waits for a permit, and then for the result of `work`.
@@ -93,7 +93,7 @@ impl Worker {
     }
 }
 
-impl<T> Job<T> {
+impl<T> JobHandle<T> {
     /// Polls for the job's result.
     ///
     /// # Panics

@@ -17,13 +17,13 @@ use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
     ETCD_STRANGER_BYTES_MAX, ETCD_STRANGER_CALLS_MAX,
 };
-use quorate_api::retry::{Operation, RetryPolicy};
+use quorate_api::retry::{RequestKind, RetryPolicy};
 use quorate_api::versioned::first;
 use quorate_api::{Answer, CommandId, Consistency, Error, OwnedCall, Reply};
 
 use crate::messages::{Message, TxnRequest};
 use crate::method::Method;
-use crate::peer::{Peer, SizeClass};
+use crate::peer::{ClientConnection, SizeClass};
 use crate::server::Server;
 use crate::status::{Code, Status};
 use crate::wire::{CallTransport, Format};
@@ -39,7 +39,7 @@ pub(crate) const LARGE_BYTES: usize = 512 * 1024;
 
 pub(crate) struct Call {
     pub(crate) server: Rc<Server>,
-    pub(crate) peer: Rc<Peer>,
+    pub(crate) peer: Rc<ClientConnection>,
     pub(crate) method: Method,
     pub(crate) format: Format,
     /// True if the client has asked for the call to fail while this node has no leader.
@@ -84,7 +84,7 @@ impl Call {
     /// Admits a call, before any of its messages is read.
     pub(crate) async fn begin(
         server: &Rc<Server>,
-        peer: &Rc<Peer>,
+        peer: &Rc<ClientConnection>,
         (method, format): (Method, Format),
         Metadata { token, needs_leader }: Metadata<'_>,
     ) -> Result<Self, Status> {
@@ -120,7 +120,7 @@ impl Call {
     /// Counts a call against the limits of its connection and of the node.
     fn admit(
         server: &Rc<Server>,
-        peer: &Rc<Peer>,
+        peer: &Rc<ClientConnection>,
         (method, format): (Method, Format),
         needs_leader: bool,
         caller: Option<Caller>,
@@ -364,7 +364,7 @@ impl Call {
         // A denial ends the retries like a reply.
         let attempt = async || transpose(attempt().await);
         // etcd's requests have no idempotency keys.
-        let policy = RetryPolicy::for_client(Operation::Write);
+        let policy = RetryPolicy::for_client(RequestKind::Write);
         transpose(policy.run(schedule, |pause| clock.sleep(pause), attempt).await)
     }
 
@@ -446,7 +446,11 @@ fn cut_off() -> Status {
     Status::NO_LEADER.because("this node is cut off from the majority of voters: ask another node")
 }
 
-fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller, Status> {
+fn identify(
+    server: &Server,
+    peer: &ClientConnection,
+    token: Option<&[u8]>,
+) -> Result<Caller, Status> {
     let users = server.api.roster().users();
     let anybody = server.tokens.anybody(&users);
     // As in etcd, roles apply only while authentication is enabled.
@@ -474,7 +478,7 @@ fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller
     })
 }
 
-fn note_failure(server: &Server, peer: &Peer, token: Option<&[u8]>) {
+fn note_failure(server: &Server, peer: &ClientConnection, token: Option<&[u8]>) {
     let names = &peer.origin.certified_names;
     let record = match (token, server.api.roster().users().certified(names)) {
         (Some(_), _) => Record::new(Category::Login, "token"),

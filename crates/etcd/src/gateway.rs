@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::call::{Call, Metadata};
 use crate::method::Method;
-use crate::peer::{Origin, Peer, QueuedResponse};
+use crate::peer::{ClientConnection, ClientInfo, QueuedResponse};
 use crate::server::Server;
 use crate::services::HealthCriteria;
 use crate::stats::CallRecorder;
@@ -60,13 +60,13 @@ fn within(path: &str) -> Option<&str> {
 /// client has disconnected. `read_body` receives the size limit for the body.
 pub async fn serve(
     server: Rc<Server>,
-    (head, origin): (Parts, Origin),
+    (head, origin): (Parts, ClientInfo),
     read_body: impl AsyncFnOnce(usize) -> Result<Bytes, Status>,
     respond: oneshot::Sender<Response>,
 ) {
-    let peer = Rc::new(Peer::new(origin));
+    let peer = Rc::new(ClientConnection::new(origin));
     let (chunks, rest) = mpsc::channel(1);
-    let exchange = Exchange {
+    let exchange = HttpExchange {
         server: &server,
         peer: &peer,
         requests: RefCell::default(),
@@ -96,7 +96,7 @@ pub async fn serve(
         };
         // Keep the body charged to the buffer pool until the call has ended.
         let _charged = body.clone();
-        exchange.requests.replace(Requests { body: Some(body), method: Some(method) });
+        exchange.requests.replace(RequestBody { body: Some(body), method: Some(method) });
         services::serve(&call, &exchange).await
     });
     let mut unwanted = pin!(exchange.unwanted());
@@ -154,10 +154,10 @@ fn only_post(head: &Parts, method: Method) -> Result<Method, Status> {
 }
 
 /// One request and its response.
-struct Exchange<'a> {
+struct HttpExchange<'a> {
     server: &'a Server,
-    peer: &'a Peer,
-    requests: RefCell<Requests>,
+    peer: &'a ClientConnection,
+    requests: RefCell<RequestBody>,
     /// The channel for the response's head. It is consumed when the first response is sent.
     respond: RefCell<Option<(oneshot::Sender<Response>, mpsc::Receiver<Bytes>)>>,
     chunks: mpsc::Sender<Bytes>,
@@ -168,13 +168,13 @@ struct Exchange<'a> {
 type SendReady = Pin<Box<dyn Future<Output = bool>>>;
 
 #[derive(Default)]
-struct Requests {
+struct RequestBody {
     /// The unread part of the body.
     body: Option<Bytes>,
     method: Option<Method>,
 }
 
-impl Exchange<'_> {
+impl HttpExchange<'_> {
     /// Sends the response's head and first bytes, unless the head has already been sent.
     fn begin(&self, status: StatusCode, first: Bytes, format: Format) {
         let Some((respond, rest)) = self.respond.take() else { return };
@@ -237,9 +237,9 @@ impl Exchange<'_> {
     }
 }
 
-impl CallTransport for Exchange<'_> {
+impl CallTransport for HttpExchange<'_> {
     fn poll_receive(&self, _: &mut Context<'_>, _: usize) -> Poll<RecvResult> {
-        let Requests { body, method } = &mut *self.requests.borrow_mut();
+        let RequestBody { body, method } = &mut *self.requests.borrow_mut();
         let Some(rest) = body.as_mut().filter(|_| method.is_some_and(Method::has_many_requests))
         else {
             return Poll::Ready(Ok(body.take()));

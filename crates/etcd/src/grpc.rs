@@ -25,7 +25,7 @@ use quorate_env::Stream;
 
 use self::cork::CorkedStream;
 use self::windows::{CONNECTION_WINDOW_BYTES, FlowControl, STREAM_WINDOW_BYTES};
-use crate::peer::{Origin, Peer, QueuedResponse};
+use crate::peer::{ClientConnection, ClientInfo, QueuedResponse};
 use crate::server::Server;
 
 pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
@@ -65,7 +65,7 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
         }
         clock.sleep(LOADING_PAUSE).await;
     }
-    let peer = Rc::new(Peer::new(Origin::of(&stream, server.buffers.account())));
+    let peer = Rc::new(ClientConnection::new(ClientInfo::of(&stream, server.buffers.account())));
     let cork = CorkedStream::new(stream);
     let serving = async { serve_calls(&server, &peer, handshake(&server, &cork).await?).await };
     let _open = ConnectionGuard::new(&server);
@@ -113,7 +113,7 @@ async fn handshake(server: &Server, cork: &CorkedStream) -> io::Result<Connectio
 
 async fn serve_calls(
     server: &Rc<Server>,
-    peer: &Rc<Peer>,
+    peer: &Rc<ClientConnection>,
     mut connection: Connection,
 ) -> io::Result<()> {
     let (windows, account) = (FlowControl::default(), &peer.origin.account);
@@ -162,7 +162,7 @@ async fn serve_calls(
 
 /// Resolves when the connection must be closed because its client has not logged in. The client is
 /// first asked to disconnect, so that it does not lose a call in flight.
-async fn overdue(server: &Server, peer: &Peer, is_unwelcome: &Cell<bool>) {
+async fn overdue(server: &Server, peer: &ClientConnection, is_unwelcome: &Cell<bool>) {
     loop {
         server.env.clock.sleep(LOGIN_TIME).await;
         let is_stranger = !peer.has_logged_in.get()

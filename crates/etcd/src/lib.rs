@@ -24,7 +24,7 @@ mod wire;
 pub use client::{Client, Receiver, Sender};
 pub use grpc::serve;
 pub use method::Method;
-pub use peer::Origin;
+pub use peer::ClientInfo;
 pub use server::{Options, Server};
 pub use status::{Code, Status};
 pub use wire::Format;

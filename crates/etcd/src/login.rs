@@ -20,7 +20,7 @@ use crate::server::Options;
 const NEVER: u64 = u64::MAX;
 
 /// Issues and verifies tokens.
-pub(crate) struct Tokens {
+pub(crate) struct TokenIssuer {
     pub(crate) logins: Authenticator,
     /// The keys derived from the cluster secret. Empty if there is no secret.
     keys: Vec<Vec<u8>>,
@@ -30,7 +30,7 @@ pub(crate) struct Tokens {
     pub(crate) is_alone: Cell<bool>,
 }
 
-impl Tokens {
+impl TokenIssuer {
     pub(crate) fn new(options: &Options, rng: Arc<dyn Rng>) -> Self {
         Self {
             logins: Authenticator::new(options.password.as_deref(), options.is_unlocked),
@@ -80,10 +80,10 @@ mod tests {
 
     const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
-    fn logins(keys: &[&str]) -> Tokens {
+    fn logins(keys: &[&str]) -> TokenIssuer {
         let token_keys = keys.iter().map(|key| key.as_bytes().to_vec()).collect();
         let options = Options { password: Some("file".into()), token_keys, ..Options::default() };
-        Tokens::new(&options, quorate_env::real::env().rng)
+        TokenIssuer::new(&options, quorate_env::real::env().rng)
     }
 
     fn ann(rules: &str, born: u64) -> Users {

@@ -38,7 +38,7 @@ impl SizeClass {
 
 /// What is known about a client before its first call.
 #[derive(Clone, Debug, Default)]
-pub struct Origin {
+pub struct ClientInfo {
     /// The client's address, as `host:port`.
     pub addr: String,
     /// The user names in the client's certificate.
@@ -49,7 +49,7 @@ pub struct Origin {
     pub account: Account,
 }
 
-impl Origin {
+impl ClientInfo {
     pub(crate) fn of(stream: &dyn Stream, account: Account) -> Self {
         Self {
             addr: stream.peer_addr(),
@@ -61,8 +61,8 @@ impl Origin {
 }
 
 /// A gRPC connection, or one request to the gateway.
-pub(crate) struct Peer {
-    pub(crate) origin: Origin,
+pub(crate) struct ClientConnection {
+    pub(crate) origin: ClientInfo,
     /// True once a call on this connection has had an authenticated caller.
     pub(crate) has_logged_in: Cell<bool>,
     /// The last login that was checked after a read barrier.
@@ -75,17 +75,17 @@ pub(crate) struct Peer {
     sender: RefCell<Option<Rc<Sender>>>,
     /// Locked by the oldest new call that is waiting for the client to read earlier responses.
     next_call: Mutex<()>,
-    small: Responses,
-    large: Responses,
+    small: ResponseQueue,
+    large: ResponseQueue,
     /// Unread events. They are counted separately, so that slow watchers can't cause other calls to
     /// be rejected.
-    events: Arc<Backlog>,
+    events: Arc<ResponseMemory>,
 }
 
 /// A connection's responses of one [`SizeClass`].
 #[derive(Default)]
-struct Responses {
-    backlog: Arc<Backlog>,
+struct ResponseQueue {
+    backlog: Arc<ResponseMemory>,
     /// Locked by the response that will be sent next once the client has read enough.
     turn: Mutex<()>,
 }
@@ -93,14 +93,14 @@ struct Responses {
 /// The part of a connection's account that one kind of response uses. The gateway's responses are
 /// dropped by the HTTP server, which may use any thread.
 #[derive(Default)]
-struct Backlog {
+struct ResponseMemory {
     bytes: AtomicUsize,
     /// The part of `bytes` that has been encoded, and only waits for the client.
     unread: AtomicUsize,
 }
 
-impl Peer {
-    pub(crate) fn new(origin: Origin) -> Self {
+impl ClientConnection {
+    pub(crate) fn new(origin: ClientInfo) -> Self {
         Self {
             origin,
             has_logged_in: Cell::new(false),
@@ -109,8 +109,8 @@ impl Peer {
             long_calls: Cell::new(0),
             sender: RefCell::default(),
             next_call: Mutex::default(),
-            small: Responses::default(),
-            large: Responses::default(),
+            small: ResponseQueue::default(),
+            large: ResponseQueue::default(),
             events: Arc::default(),
         }
     }
@@ -128,12 +128,12 @@ impl Peer {
         Actor { protocol: "etcd", addr: self.origin.addr.clone(), user }
     }
 
-    fn responses(&self, size: SizeClass) -> &Responses {
+    fn responses(&self, size: SizeClass) -> &ResponseQueue {
         if size == SizeClass::Small { &self.small } else { &self.large }
     }
 
     /// Returns whether the client has to read some of `backlog` before more is added.
-    fn must_read(&self, backlog: &Backlog) -> bool {
+    fn must_read(&self, backlog: &ResponseMemory) -> bool {
         backlog.bytes.load(Relaxed) > UNREAD_BYTES_FREE && self.origin.account.must_pause()
     }
 
@@ -148,8 +148,8 @@ impl Peer {
         pause_while(server, || !self.has_space(SizeClass::Small)).await;
     }
 
-    /// Waits for [`Peer::has_space`]. The connection's other waiting responses of the same size
-    /// class are blocked until the returned guard is dropped.
+    /// Waits for [`ClientConnection::has_space`]. The connection's other waiting responses of the
+    /// same size class are blocked until the returned guard is dropped.
     pub(crate) async fn await_turn(&self, server: &Server, size: SizeClass) -> MutexGuard<'_, ()> {
         let turn = self.responses(size).turn.lock().await;
         pause_while(server, || !self.has_space(size)).await;
@@ -157,7 +157,8 @@ impl Peer {
     }
 
     /// Waits until the client and the pool have space for a response that copies `bytes` of shared
-    /// data. The reply of a read needs only [`Peer::await_turn`], because the node has admitted it.
+    /// data. The reply of a read needs only [`ClientConnection::await_turn`], because the node has
+    /// admitted it.
     pub(crate) async fn await_space(&self, server: &Server, bytes: usize) {
         let _turn = self.await_turn(server, SizeClass::of(bytes)).await;
         pause_while(server, || !self.pool_has_space(bytes)).await;
@@ -212,7 +213,12 @@ impl Peer {
         self.charge(&self.events, bytes, Bytes::new())
     }
 
-    fn charge(&self, backlog: &Arc<Backlog>, counted: usize, bytes: Bytes) -> QueuedResponse {
+    fn charge(
+        &self,
+        backlog: &Arc<ResponseMemory>,
+        counted: usize,
+        bytes: Bytes,
+    ) -> QueuedResponse {
         let (encoded, charge) = (bytes.len(), self.origin.account.charge(counted));
         backlog.bytes.fetch_add(counted, Relaxed);
         backlog.unread.fetch_add(encoded, Relaxed);
@@ -234,7 +240,7 @@ pub(crate) struct QueuedResponse {
     /// The initial length of `bytes`.
     encoded: usize,
     charge: Charge,
-    backlog: Arc<Backlog>,
+    backlog: Arc<ResponseMemory>,
 }
 
 impl QueuedResponse {

@@ -17,7 +17,7 @@ use quorate_env::worker::Worker;
 use quorate_env::{Env, Mono};
 use tokio::sync::{Mutex, watch};
 
-use crate::login::Tokens;
+use crate::login::TokenIssuer;
 use crate::messages::ResponseHeader;
 use crate::stats::Stats;
 
@@ -72,7 +72,7 @@ type IdleSession = (Box<dyn Session>, Option<Rc<Sender>>);
 pub struct Server {
     pub(crate) api: Rc<dyn Api>,
     pub(crate) env: Env,
-    pub(crate) tokens: Tokens,
+    pub(crate) tokens: TokenIssuer,
     pub(crate) audit: Audit,
     pub(crate) http_port: Option<u16>,
     pub(crate) txn_limits: TxnLimits,
@@ -105,7 +105,7 @@ impl Server {
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
         Rc::new(Self {
             api,
-            tokens: Tokens::new(&options, Arc::clone(&env.rng)),
+            tokens: TokenIssuer::new(&options, Arc::clone(&env.rng)),
             env,
             audit: options.audit,
             http_port: options.http_port,
@@ -194,7 +194,7 @@ impl Server {
 
     /// Returns the token issuer, after refreshing the cached member count on which its key may
     /// depend.
-    pub(crate) fn current_tokens(&self) -> &Tokens {
+    pub(crate) fn current_tokens(&self) -> &TokenIssuer {
         self.header(0);
         &self.tokens
     }

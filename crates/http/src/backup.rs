@@ -15,7 +15,7 @@ use hyper::body::Frame;
 use quorate_api::{Backup, Error};
 use serde_json::json;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::peer::Peer;
 use crate::{answer, query, session};
@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 /// The header with the log index at which the backup was taken.
 const INDEX: HeaderName = HeaderName::from_static("quorate-index");
 
-async fn back_up(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn back_up(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let backup = client.back_up(query::consistency(&uri)?).await?;
     let index = backup.index;
     let body = Body::new(StreamingBody { backup, client });
@@ -48,7 +48,7 @@ async fn back_up(RequestClient(client): RequestClient, uri: Uri) -> Result<Respo
 /// Prepares the download of a backup by a page. The page can neither add a header to a download nor
 /// see its response, so this handler reports a refusal in advance.
 async fn ticket(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();

@@ -14,7 +14,7 @@ use quorate_cluster::documents::memory::CacheList;
 use quorate_cluster::documents::prefix::Prefixes;
 use serde::Deserialize;
 
-use crate::client::{Client, RequestClient, command};
+use crate::client::{Client, ClientExtractor, command};
 use crate::error::{Problem, ProblemKind};
 use crate::prefix::{self, JsonPrefix};
 use crate::{answer, json, query};
@@ -36,19 +36,22 @@ struct Change {
     force: bool,
 }
 
-async fn list(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn list(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     let call = OwnedCall { consistency: Consistency::Linearizable, ..command(["CACHE.LIST"])? };
     let reply = client.execute(call).await??;
     respond(&client, reply).await
 }
 
-async fn add(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn add(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     change(&client, request, CommandId::CacheAdd).await
 }
 
 async fn remove(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     change(&client, request, CommandId::CacheRemove).await

@@ -33,12 +33,12 @@ use crate::body::OverdraftLock;
 use crate::charged;
 use crate::error::{Problem, ProblemKind};
 use crate::history::sample::Samples;
-use crate::options::{Certificates, Options};
+use crate::options::{CertificateProvider, Options};
 use crate::peer::Peer;
 use crate::pipe::Pipe;
 use crate::rights::{self, Denial, Verdict};
 use crate::server::relay::Relays;
-use crate::session::{self, Sessions};
+use crate::session::{self, SessionManager};
 use crate::{audit, idempotency};
 use quorate_api::{Figures, Histogram};
 
@@ -75,7 +75,7 @@ pub(crate) struct SharedState {
     pub(crate) history: watch::Sender<Samples>,
     pub(crate) clock: Option<Arc<dyn Clock>>,
     pub(crate) env: Option<Env>,
-    certificates: Option<Certificates>,
+    certificates: Option<CertificateProvider>,
     pub(crate) overdraft_lock: OverdraftLock,
     worker: Arc<Worker>,
     pub(crate) audit: Audit,
@@ -87,7 +87,7 @@ pub(crate) struct SharedState {
     consistency: Consistency,
     logins: Authenticator,
     /// Begins and verifies dashboard sessions, if this server supports them.
-    pub(crate) sessions: Option<Arc<Sessions>>,
+    pub(crate) sessions: Option<Arc<SessionManager>>,
     /// The current users. A caller may have lost permissions since its request began.
     users: Option<watch::Receiver<Arc<Users>>>,
 }
@@ -102,9 +102,9 @@ pub(crate) struct ProcessChannels {
 
 /// An extractor for the client that acts as the request's user. Every handler uses it.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestClient(pub(crate) Arc<Client>);
+pub(crate) struct ClientExtractor(pub(crate) Arc<Client>);
 
-impl<S: Sync> FromRequestParts<S> for RequestClient {
+impl<S: Sync> FromRequestParts<S> for ClientExtractor {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
@@ -177,7 +177,7 @@ impl Client {
             settings: Arc::default(),
             consistency: options.consistency,
             logins: Authenticator::new(options.password.as_deref(), options.is_unlocked),
-            sessions: Sessions::new(options).map(Arc::new),
+            sessions: SessionManager::new(options).map(Arc::new),
             users: options.users.clone(),
         });
         let caller = Caller::Free(AclVersion::IMPLIED);
@@ -191,14 +191,14 @@ impl Client {
         caller: Caller,
         session_end_ms: Option<u64>,
         is_limited: bool,
-    ) -> RequestClient {
+    ) -> ClientExtractor {
         peer.account.set_user(&caller.name());
         let caller = match caller {
             Caller::Known(..) if !is_limited => Caller::Free(AclVersion::TRUSTED),
             caller => caller,
         };
         let (shared, peer) = (Arc::clone(&self.shared), Arc::clone(peer));
-        RequestClient(Arc::new(Self { shared, peer, caller, session_end_ms }))
+        ClientExtractor(Arc::new(Self { shared, peer, caller, session_end_ms }))
     }
 
     /// Returns the name of the request's user.

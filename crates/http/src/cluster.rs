@@ -14,9 +14,9 @@ use quorate_cluster::documents::members::Membership;
 use quorate_cluster::documents::shards::{Layout, Shard};
 use serde::Deserialize;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
-use crate::status::{ClusterView, View};
+use crate::status::{ClusterView, StatusView};
 use crate::{answer, body, json, member, path, query};
 
 /// Returns the routes under `/v1/cluster` and `/v1/node`.
@@ -42,12 +42,12 @@ const JOIN: &str =
 const REPLACE: &str = r#"{"addr":"host:port","id":"name"}, where id is optional"#;
 const TRANSFER: &str = r#"{"to":"name"}, or no body to select the most up-to-date voter"#;
 
-async fn node(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn node(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
-    answer::json(&client, &View::from(&client.status().await?))
+    answer::json(&client, &StatusView::from(&client.status().await?))
 }
 
-async fn cluster(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn cluster(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     let AdminReply::Status(status) = client.ask(AdminRequest::ClusterStatus).await? else {
         return Err(Problem::unexpected_reply());
@@ -58,7 +58,7 @@ async fn cluster(RequestClient(client): RequestClient, uri: Uri) -> Result<Respo
 }
 
 /// The members, as the leader sees them.
-async fn members(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn members(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     match client.ask(AdminRequest::ClusterStatus).await? {
         AdminReply::Status(status) => answer::json(&client, &Membership::from(&*status)),
@@ -76,7 +76,7 @@ struct Join {
 }
 
 async fn join(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -93,7 +93,7 @@ fn member_in(uri: &Uri, action: &str) -> Result<String, Problem> {
 }
 
 async fn leave(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -104,7 +104,7 @@ async fn leave(
 }
 
 async fn promote(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -115,7 +115,7 @@ async fn promote(
 }
 
 async fn demote(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -133,7 +133,7 @@ struct Replace {
 }
 
 async fn replace(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -151,7 +151,7 @@ struct Transfer {
 }
 
 async fn transfer(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
     body: Body,
 ) -> Result<Response, Problem> {

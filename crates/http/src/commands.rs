@@ -18,12 +18,12 @@ use axum::routing::post;
 use quorate_api::{CommandId, Consistency, Reply, Spec};
 
 use self::link::{ReadError, RespConnection};
-use self::output::Output;
+use self::output::ResponseBuilder;
 use self::request::{Commands, Watch};
 pub(crate) use self::text::read_text;
 use self::translate::Types;
 use crate::charged::OverflowPolicy;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::{answer, body, idempotency, json, query};
@@ -41,7 +41,10 @@ const UNANSWERED: &str = "UNKNOWN the command may or may not take effect: the no
                           because it has no leader or is stopping, the user's permissions \
                           changed, or CLIENT KILL closed the connection";
 
-async fn run(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn run(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     let (mut head, body) = request.into_parts();
     query::none(&head.uri)?;
     if idempotency::of(&head.headers)?.is_some() {
@@ -79,7 +82,7 @@ async fn run(RequestClient(client): RequestClient, request: Request) -> Result<R
         (link, policies)
     };
     let (mut link, policies) = client.work(length, send).await;
-    let mut output = Output::new(client.account(), policies);
+    let mut output = ResponseBuilder::new(client.account(), policies);
     if is_transaction {
         execute(&mut link, count, asked.types, &mut output).await?;
     } else {
@@ -157,7 +160,7 @@ async fn replies(
     link: &mut RespConnection,
     count: usize,
     types: Types,
-    output: &mut Output<'_>,
+    output: &mut ResponseBuilder<'_>,
 ) -> Result<(), Problem> {
     for _ in 0..count {
         output.begin_reply();
@@ -176,7 +179,7 @@ async fn execute(
     link: &mut RespConnection,
     count: usize,
     types: Types,
-    output: &mut Output<'_>,
+    output: &mut ResponseBuilder<'_>,
 ) -> Result<(), Problem> {
     let broken = |why| match why {
         ReadError::Malformed => Problem::unexpected_reply(),

@@ -83,7 +83,7 @@ impl Condition {
 
 /// How to answer a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Freshness {
+pub(crate) enum ReadDecision {
     /// Send the value.
     Send,
     /// The client already has the value.
@@ -96,18 +96,18 @@ pub(crate) enum Freshness {
 ///
 /// # Errors
 /// A header is not text.
-pub(crate) fn freshness(headers: &HeaderMap, current: u64) -> Result<Freshness, Problem> {
+pub(crate) fn freshness(headers: &HeaderMap, current: u64) -> Result<ReadDecision, Problem> {
     if let Some(tags) = value(headers, &header::IF_MATCH)?
-        && !lists(&tags, current, Comparison::Strong)
+        && !lists(&tags, current, EtagComparison::Strong)
     {
-        return Ok(Freshness::Failed);
+        return Ok(ReadDecision::Failed);
     }
     if let Some(tags) = value(headers, &header::IF_NONE_MATCH)?
-        && lists(&tags, current, Comparison::Weak)
+        && lists(&tags, current, EtagComparison::Weak)
     {
-        return Ok(Freshness::NotModified);
+        return Ok(ReadDecision::NotModified);
     }
-    Ok(Freshness::Send)
+    Ok(ReadDecision::Send)
 }
 
 /// The entity tag of `revision`.
@@ -141,16 +141,16 @@ pub(crate) fn failed(current: Option<u64>) -> Problem {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Comparison {
+enum EtagComparison {
     Strong,
     Weak,
 }
 
-fn lists(tags: &str, current: u64, comparison: Comparison) -> bool {
+fn lists(tags: &str, current: u64, comparison: EtagComparison) -> bool {
     tags.split(',').map(str::trim).any(|tag| {
         let tag = match comparison {
-            Comparison::Strong => tag,
-            Comparison::Weak => tag.strip_prefix("W/").unwrap_or(tag),
+            EtagComparison::Strong => tag,
+            EtagComparison::Weak => tag.strip_prefix("W/").unwrap_or(tag),
         };
         tag == "*" || revision(tag) == Some(current)
     })
@@ -210,18 +210,18 @@ mod tests {
     #[test]
     fn a_read_compares_weakly_for_none_match_and_strongly_for_match() {
         for (value, expected) in [
-            ("\"7\"", Freshness::NotModified),
-            ("W/\"7\"", Freshness::NotModified),
-            ("\"6\", \"7\"", Freshness::NotModified),
-            ("*", Freshness::NotModified),
-            ("\"6\"", Freshness::Send),
+            ("\"7\"", ReadDecision::NotModified),
+            ("W/\"7\"", ReadDecision::NotModified),
+            ("\"6\", \"7\"", ReadDecision::NotModified),
+            ("*", ReadDecision::NotModified),
+            ("\"6\"", ReadDecision::Send),
         ] {
             let headers = with(header::IF_NONE_MATCH, value);
             assert_eq!(freshness(&headers, 7).unwrap(), expected, "{value}");
         }
         let headers = with(header::IF_MATCH, "W/\"7\"");
-        assert_eq!(freshness(&headers, 7).unwrap(), Freshness::Failed);
+        assert_eq!(freshness(&headers, 7).unwrap(), ReadDecision::Failed);
         let headers = with(header::IF_MATCH, "\"6\",\"7\"");
-        assert_eq!(freshness(&headers, 7).unwrap(), Freshness::Send);
+        assert_eq!(freshness(&headers, 7).unwrap(), ReadDecision::Send);
     }
 }

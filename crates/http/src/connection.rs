@@ -26,7 +26,7 @@ use crate::client::Stats;
 use crate::peer::Peer;
 use crate::server::Server;
 use departure::DisconnectCheck;
-use progress::{Progress, WatchedBody, WatchedStream};
+use progress::{ActivityCounters, CountingStream, MonitoredBody};
 pub(crate) use watchdog::TimeLimits;
 
 /// How long the server reads and discards a client's remaining bytes after the response.
@@ -38,27 +38,27 @@ const LINGER_TIME: Duration = Duration::from_secs(5);
 /// Any executor can run the future. Dropping it closes the connection. The client then gets no
 /// answer to its current request, but the request may still take effect.
 pub async fn serve(server: Arc<Server>, stream: Box<dyn Stream>) {
-    serve_as(Service::All, server, Peer::of(&stream), stream).await;
+    serve_as(ServeMode::All, server, Peer::of(&stream), stream).await;
 }
 
 /// Like [`serve`], for a request that another member forwards on behalf of the client `peer`.
 pub(crate) async fn serve_for(server: Arc<Server>, peer: Peer, stream: Box<dyn Stream>) {
-    serve_as(Service::All, server, peer, stream).await;
+    serve_as(ServeMode::All, server, peer, stream).await;
 }
 
 /// Serves one request on `stream`, and closes it. `/livez` and `/readyz` work as usual, and other
 /// paths get 503 with the reason.
 pub async fn turn_away(server: Arc<Server>, stream: Box<dyn Stream>, why: Refusal) {
-    serve_as(Service::Refusal(why), server, Peer::of(&stream), stream).await;
+    serve_as(ServeMode::Refusal(why), server, Peer::of(&stream), stream).await;
 }
 
 /// Serves one health check or `/metrics` request on `stream` without authentication, and closes it.
 pub async fn serve_probe(server: Arc<Server>, stream: Box<dyn Stream>, is_loading: bool) {
-    serve_as(Service::Probe { is_loading }, server, Peer::of(&stream), stream).await;
+    serve_as(ServeMode::Probe { is_loading }, server, Peer::of(&stream), stream).await;
 }
 
 #[derive(Clone, Copy)]
-enum Service {
+enum ServeMode {
     All,
     Refusal(Refusal),
     Probe { is_loading: bool },
@@ -73,15 +73,15 @@ pub enum Refusal {
     Loading,
 }
 
-async fn serve_as(offer: Service, server: Arc<Server>, mut peer: Peer, stream: Box<dyn Stream>) {
+async fn serve_as(offer: ServeMode, server: Arc<Server>, mut peer: Peer, stream: Box<dyn Stream>) {
     peer.account = server.buffers.account();
     let peer = &Arc::new(peer);
-    let progress = Arc::new(Progress::of(Arc::clone(peer)));
+    let progress = Arc::new(ActivityCounters::of(Arc::clone(peer)));
     let _open = ConnectionGuard::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));
     let mut overdue = pin!(watchdog::overdue(server.time.clone(), Arc::clone(&progress)));
     let disconnect_check = DisconnectCheck::new(server.client.clock.clone());
-    let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&progress), disconnect_check));
+    let io = TokioIo::new(CountingStream::new(stream, Arc::clone(&progress), disconnect_check));
     let service = service_fn(|request: Request<Incoming>| {
         progress.request_begins();
         let (server, progress) = (&server, &progress);
@@ -89,13 +89,13 @@ async fn serve_as(offer: Service, server: Arc<Server>, mut peer: Peer, stream: B
             if body.is_end_stream() {
                 return Body::empty();
             }
-            Body::new(WatchedBody::new(body, Arc::clone(progress)))
+            Body::new(MonitoredBody::new(body, Arc::clone(progress)))
         });
         async move {
             let response = match offer {
-                Service::All => server.answer(peer, request).await,
-                Service::Refusal(why) => server.turn_away(peer, request, why).await,
-                Service::Probe { is_loading } => {
+                ServeMode::All => server.answer(peer, request).await,
+                ServeMode::Refusal(why) => server.turn_away(peer, request, why).await,
+                ServeMode::Probe { is_loading } => {
                     Box::pin(server.answer_probe(peer, request, is_loading)).await
                 }
             };

@@ -13,10 +13,10 @@ use axum::response::Response;
 use axum::routing::get;
 use quorate_api::figures::{CLOCK_AHEAD, DISK_DELAY};
 use quorate_api::{AdminReply, AdminRequest, Figures, duration};
-use quorate_cluster::doctor::{Finding, Report, State, findings_in_metrics, rules};
+use quorate_cluster::doctor::{Finding, Report, Severity, findings_in_metrics, rules};
 use serde_json::json;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::peer::Peer;
 use crate::{answer, commands, query};
@@ -34,7 +34,7 @@ const MESSAGE_MS: u64 = 100;
 const FULL: Duration = Duration::from_secs(3600);
 
 async fn doctor(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (mut head, _) = request.into_parts();
@@ -98,7 +98,7 @@ fn disks_of_others(figures: &Figures) -> impl Iterator<Item = Finding> {
         if delay >= FULL {
             return Finding::new(
                 &what,
-                State::Wrong,
+                Severity::Wrong,
                 "the disk is full",
                 "free some disk space; the node then resumes automatically",
             );

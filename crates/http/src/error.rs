@@ -125,7 +125,7 @@ struct ProblemDetails {
     detail: Cow<'static, str>,
     hint: Option<String>,
     revision: Option<u64>,
-    checks: Vec<Check>,
+    checks: Vec<ReadinessCheck>,
     header: Option<(HeaderName, HeaderValue)>,
     /// The node's failure, if the problem was made from one.
     cause: Option<Error>,
@@ -133,7 +133,7 @@ struct ProblemDetails {
 
 /// One condition of readiness.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Check {
+pub(crate) struct ReadinessCheck {
     /// The name of the check.
     pub(crate) name: &'static str,
     /// True if the check passed.
@@ -180,7 +180,7 @@ impl Problem {
     }
 
     /// Adds the results of the readiness checks to the response.
-    pub(crate) fn with_checks(mut self, checks: Vec<Check>) -> Self {
+    pub(crate) fn with_checks(mut self, checks: Vec<ReadinessCheck>) -> Self {
         self.0.checks = checks;
         self
     }
@@ -322,7 +322,7 @@ impl From<ReplyError> for Problem {
 
 /// The JSON members of a problem, in the order of RFC 9457.
 #[derive(Serialize)]
-struct Members<'a> {
+struct ProblemJson<'a> {
     #[serde(rename = "type")]
     kind: String,
     title: &'a str,
@@ -336,8 +336,8 @@ struct Members<'a> {
     /// higher.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<String>,
-    #[serde(skip_serializing_if = "<[Check]>::is_empty")]
-    checks: &'a [Check],
+    #[serde(skip_serializing_if = "<[ReadinessCheck]>::is_empty")]
+    checks: &'a [ReadinessCheck],
 }
 
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
@@ -346,7 +346,7 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let ProblemDetails { kind, detail, hint, revision, checks, header: extra, .. } = *self.0;
         let (status, name, title) = kind.row();
-        let members = Members {
+        let members = ProblemJson {
             kind: format!("/docs/HTTP.md#{name}"),
             title,
             status: status.as_u16(),

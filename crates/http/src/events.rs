@@ -18,7 +18,7 @@ use quorate_api::{AdminReply, AdminRequest, Event, EventPlace};
 use serde::Serialize;
 
 use crate::answer;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::query;
 
@@ -35,7 +35,7 @@ pub(crate) const COMMENT: &[u8] = b": still here\n\n";
 pub(crate) const RETRY: &[u8] = b"retry: 1000\n\n";
 
 async fn events(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();

@@ -11,10 +11,10 @@ use axum::routing::{get, post};
 use quorate_api::growth::Order;
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::{AdminReply, AdminRequest, QuorumCheck};
-use quorate_cluster::documents::changes::{Balance, Changes, Move};
+use quorate_cluster::documents::changes::{BalanceResponse, Changes, Move};
 use serde::Deserialize;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::prefix::{self, JsonPrefix};
 use crate::query::Parameters;
@@ -35,7 +35,7 @@ const GROW: &str =
     r#"{"shards":8,"prefixes":[{"prefix":"a:"}],"force":false}, where only shards is required"#;
 const SPLIT: &str = r#"{"slots":"100-199,5000"} or {"prefixes":[{"database":3}],"force":false}"#;
 
-async fn changes(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn changes(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     match client.demand(AdminRequest::Shards(Order::Show)).await? {
         AdminReply::Layout(layout) => answer::json(&client, &Changes::from(&*layout)),
@@ -62,7 +62,10 @@ struct Grow {
     force: bool,
 }
 
-async fn grow(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn grow(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
     let Grow { shards, prefixes, force } =
@@ -90,7 +93,7 @@ struct Split {
 }
 
 async fn split(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -111,22 +114,22 @@ async fn split(
     give(&client, if dry_run { Order::CheckSplit(slots) } else { Order::Split(slots) }).await
 }
 
-async fn balance(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn balance(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let dry_run = is_dry_run(&uri)?;
     match client.demand(AdminRequest::Balance { dry_run }).await? {
         AdminReply::Moves(all) => {
-            answer::json(&client, &Balance { moves: all.iter().map(Move::from).collect() })
+            answer::json(&client, &BalanceResponse { moves: all.iter().map(Move::from).collect() })
         }
         _ => Err(Problem::unexpected_reply()),
     }
 }
 
-async fn cancel(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn cancel(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     give(&client, Order::Cancel).await
 }
 
-async fn adopt(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn adopt(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     if query::quorum_check(&uri)? != QuorumCheck::Force {
         client.may_ask(&AdminRequest::Shards(Order::Adopt))?;
         return Err(Problem::bad(

@@ -25,22 +25,22 @@ const LINKED_PATHS: [&str; 3] = ["/", "/docs/HTTP.md", "/openapi.json"];
 
 /// The checks that a request must pass before it is routed.
 #[derive(Debug)]
-pub(crate) struct Guard {
+pub(crate) struct RequestChecks {
     hosts: host::Hosts,
-    login: login::Login,
+    login: login::RequestAuth,
 }
 
-impl Guard {
+impl RequestChecks {
     /// The checks that `options` ask for.
     pub(crate) fn new(options: &Options) -> Self {
         Self {
             hosts: host::Hosts::new(&options.hosts, options.certificates.clone()),
-            login: login::Login::new(options),
+            login: login::RequestAuth::new(options),
         }
     }
 
-    /// True if the node requires authentication, and a request with this result of [`Guard::check`]
-    /// is not authenticated.
+    /// True if the node requires authentication, and a request with this result of
+    /// [`RequestChecks::check`] is not authenticated.
     pub(crate) fn is_stranger(&self, head: &Parts, checked: &Result<Caller, Problem>) -> bool {
         (checked.is_err() || LIVENESS_PATHS.contains(&head.uri.path())) && self.login.is_needed()
     }
@@ -91,8 +91,9 @@ impl Guard {
         checked
     }
 
-    /// Like [`Guard::check`], but returns `None` if this node does not recognize the request's
-    /// credentials. The node may be lagging, so it must catch up and then call [`Guard::check`].
+    /// Like [`RequestChecks::check`], but returns `None` if this node does not recognize the
+    /// request's credentials. The node may be lagging, so it must catch up and then call
+    /// [`RequestChecks::check`].
     pub(crate) fn try_check(
         &self,
         head: &Parts,

@@ -18,8 +18,8 @@ use quorate_api::{Consistency, Error, Status};
 use quorate_cluster::documents::members::Leader;
 
 use crate::answer;
-use crate::client::{Client, RequestClient};
-use crate::error::{Check, Problem, ProblemKind};
+use crate::client::{Client, ClientExtractor};
+use crate::error::{Problem, ProblemKind, ReadinessCheck};
 
 /// A member that is unreachable for this long is considered down. A restarted node needs less time
 /// to connect to its peers.
@@ -51,7 +51,7 @@ const APPLY_LAG_MAX: u64 = 10_000;
 
 /// Serves the liveness check, which needs no quorum. It fails only if the node must be restarted,
 /// so an overloaded node counts as alive.
-async fn livez(RequestClient(client): RequestClient) -> Result<Response, Problem> {
+async fn livez(ClientExtractor(client): ClientExtractor) -> Result<Response, Problem> {
     match client.health().await {
         Ok(Status { role: Role::Stopped, stopped, .. }) => Err(gone(stopped).into()),
         Err(error @ Error::Stopped { .. }) => Err(error.into()),
@@ -69,7 +69,7 @@ fn gone(why: Option<String>) -> Error {
 pub(crate) struct Probe;
 
 async fn readyz(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -112,7 +112,7 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
 
 /// Checks that this node can serve a linearizable read. After a restart, a node can't tell from its
 /// own state how many writes it has missed.
-async fn current(client: &Client, status: &Status) -> Check {
+async fn current(client: &Client, status: &Status) -> ReadinessCheck {
     let (lost, led): (Vec<_>, Vec<_>) = status.shards.iter().partition(|it| is_lost(status, it));
     let namespaces = status.layout.as_ref().map_or(&SLOTS_ONLY, |it| &**it.map.namespaces());
     // Each database needs its own read. DBSIZE goes to every shard with keys in the database.
@@ -133,12 +133,12 @@ async fn current(client: &Client, status: &Status) -> Check {
     for (db, read) in reads {
         if let Err(problem) = client.read_in(db, read, Consistency::Linearizable).await {
             let detail = format!("a linearizable read failed: {}", problem.detail());
-            return Check { name: "current", ok: false, detail };
+            return ReadinessCheck { name: "current", ok: false, detail };
         }
     }
     let is_complete = lost.is_empty() || led.is_empty();
     let limit = if is_complete { "" } else { ", in the shards that have a leader" };
-    Check { name: "current", ok: true, detail: format!("reads see every write{limit}") }
+    ReadinessCheck { name: "current", ok: true, detail: format!("reads see every write{limit}") }
 }
 
 /// True if `shard` has no leader for a reason outside this node. Such a shard fails through every
@@ -182,7 +182,7 @@ fn key_in(shard: &ShardStatus, db: u8, namespaces: &Namespaces) -> Option<Vec<u8
 /// Checks that this node is ready in every shard that needs its vote, and names the first shard
 /// that fails. A replica that is being copied or removed is ignored, because other nodes serve its
 /// shard.
-fn shards(status: &Status) -> Option<Check> {
+fn shards(status: &Status) -> Option<ReadinessCheck> {
     let mut all = status.shards.iter().filter(|it| it.member.is_none() || !is_lost(status, it));
     let failure = all.find_map(|shard| {
         let member = shard.member.as_deref();
@@ -198,7 +198,7 @@ fn shards(status: &Status) -> Option<Check> {
     });
     let (count, ok) = (status.shards.len(), failure.is_none());
     let detail = failure.unwrap_or_else(|| format!("all {count} shards are ready"));
-    (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })
+    (count > 0 && !status.loading).then_some(ReadinessCheck { name: "shards", ok, detail })
 }
 
 /// True if `shard` is short of voters unless this node votes in it. The next step of a rolling
@@ -222,13 +222,13 @@ fn needs_votes(root: &Status) -> bool {
 }
 
 /// Returns the failed `writable` check, for a node without a leader or a majority.
-fn no_writes() -> Check {
+fn no_writes() -> ReadinessCheck {
     let detail = "writes are not accepted: they need a leader and a majority".to_owned();
-    Check { name: "writable", ok: false, detail }
+    ReadinessCheck { name: "writable", ok: false, detail }
 }
 
-fn checks(status: &Status) -> Vec<Check> {
-    let check = |name, ok, detail| Check { name, ok, detail };
+fn checks(status: &Status) -> Vec<ReadinessCheck> {
+    let check = |name, ok, detail| ReadinessCheck { name, ok, detail };
     if status.loading {
         // The node does not know yet which node leads, or how many entries it has missed.
         return vec![check(

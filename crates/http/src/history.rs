@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use self::sample::{Sample, SampleInterval};
 use crate::answer;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::query::Parameters;
 
@@ -52,7 +52,7 @@ struct History<'a> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
-fn history(RequestClient(client): RequestClient, uri: Uri) -> Ready<Result<Response, Problem>> {
+fn history(ClientExtractor(client): ClientExtractor, uri: Uri) -> Ready<Result<Response, Problem>> {
     ready(samples(&client, &uri))
 }
 

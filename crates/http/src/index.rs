@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::get;
 use serde_json::json;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, dashboard};
 
@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
 fn index(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     headers: HeaderMap,
 ) -> Ready<Result<Response, Problem>> {
     let response = dashboard::page_for(&headers).map_or_else(|| links(&client), Ok);
@@ -65,7 +65,7 @@ fn links(client: &Client) -> Result<Response, Problem> {
     )
 }
 
-fn openapi(RequestClient(client): RequestClient) -> Ready<Response> {
+fn openapi(ClientExtractor(client): ClientExtractor) -> Ready<Response> {
     let document = OPENAPI.replace(VERSION_MARK, &client.version);
     ready(answer::content("application/json", document))
 }

@@ -14,7 +14,7 @@ use quorate_api::{CommandId, Consistency, Kind, Reply};
 use serde::Serialize;
 
 use crate::binary::Binary;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::query::Parameters;
 use crate::{answer, rights};
@@ -54,14 +54,14 @@ impl ListOptions<'_> {
 
 #[derive(Default, Serialize)]
 struct Page {
-    keys: Vec<Key>,
+    keys: Vec<ListedKey>,
     prefixes: Vec<Binary>,
     next: Option<Binary>,
 }
 
 /// A listed key. Only the name is set if the user may not run the commands that show the details.
 #[derive(Serialize)]
-struct Key {
+struct ListedKey {
     key: Binary,
     #[serde(rename = "type")]
     kind: Option<String>,
@@ -70,7 +70,7 @@ struct Key {
     size: Option<i64>,
 }
 
-async fn list(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn list(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let known = [
         "db",
         "prefix",
@@ -119,14 +119,20 @@ fn hide_details(client: &Client, mut page: Page, has_type: bool) -> Result<Page,
     for key in &mut page.keys {
         let (name, kind) = (key.key.clone(), key.kind.as_deref().unwrap_or_default());
         if !client.is_allowed(|known| rights::check_details(known, kind, &name.0))? {
-            *key = Key { key: name, kind: None, revision: None, expires_at_ms: None, size: None };
+            *key = ListedKey {
+                key: name,
+                kind: None,
+                revision: None,
+                expires_at_ms: None,
+                size: None,
+            };
         }
     }
     page.keys.retain(|key| !has_type || key.kind.is_some());
     Ok(page)
 }
 
-async fn one(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn one(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &["db", "key", "consistency", "max_staleness"])?;
     let name = given
         .bytes("key")
@@ -138,7 +144,7 @@ async fn one(RequestClient(client): RequestClient, uri: Uri) -> Result<Response,
             "The key does not exist, or not any more.",
         ));
     }
-    let key = Key::of(reply).ok_or_else(Problem::unexpected_reply)?;
+    let key = ListedKey::of(reply).ok_or_else(Problem::unexpected_reply)?;
     client.may_describe(key.kind.as_deref().unwrap_or_default(), name)?;
     answer::json(&client, &key)
 }
@@ -158,14 +164,14 @@ impl Page {
             return None;
         };
         Some(Self {
-            keys: keys.into_iter().map(Key::of).collect::<Option<_>>()?,
+            keys: keys.into_iter().map(ListedKey::of).collect::<Option<_>>()?,
             prefixes: prefixes.into_iter().map(binary).collect::<Option<_>>()?,
             next: binary(next),
         })
     }
 }
 
-impl Key {
+impl ListedKey {
     fn of(reply: Reply) -> Option<Self> {
         let [key, Reply::Simple(kind), Reply::Int(revision), expiry, Reply::Int(size)] =
             fields(reply)?
@@ -201,7 +207,7 @@ impl KeyMetadata {
         if reply == Reply::Nil {
             return Ok(None);
         }
-        let found = Key::of(reply).ok_or_else(Problem::unexpected_reply)?;
+        let found = ListedKey::of(reply).ok_or_else(Problem::unexpected_reply)?;
         let revision = found.revision.and_then(|text| text.parse().ok());
         Ok(Some(Self {
             kind: found.kind.and_then(|name| Kind::from_name(name.as_bytes())),

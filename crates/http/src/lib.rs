@@ -63,8 +63,8 @@ use quorate_cluster::documents::binary;
 
 pub use connection::{Refusal, serve, serve_probe, turn_away};
 pub use guard::authority::is_valid_host;
-pub use mount::{BodyError, Mount, MountRequest, MountResponse, UnreadBody};
-pub use options::{Certificates, Options};
+pub use mount::{BodyError, MountRequest, MountResponse, MountedService, UnreadBody};
+pub use options::{CertificateProvider, Options};
 pub use page::{Denial, Page};
 pub use peer::Peer;
 pub use pipe::Pipe;

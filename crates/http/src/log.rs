@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::answer;
 use crate::binary::Binary;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::query::Parameters;
 
@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 const LIMIT_DEFAULT: u64 = 50;
 const LIMIT_MAX: u64 = 100;
 
-async fn log(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn log(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &["before", "limit", "shard"])?;
     let before = given.number("before", 0..=u64::MAX)?.unwrap_or(u64::MAX);
     let limit = given.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);

@@ -13,7 +13,7 @@ use quorate_api::audit::AuditStats;
 use quorate_api::figures::{Kind, Labels, Metric, Value, seconds};
 use quorate_env::net::Certificate;
 
-use crate::client::{Client, RequestClient, Stats};
+use crate::client::{Client, ClientExtractor, Stats};
 use crate::error::Problem;
 use crate::health::Probe;
 use crate::{answer, rights};
@@ -29,7 +29,7 @@ pub(crate) const KEY_DURATION: &str = "http_key_duration_seconds";
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 async fn metrics(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     extensions: Extensions,
 ) -> Result<Response, Problem> {
     let figures = client.figures().await?;

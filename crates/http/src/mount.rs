@@ -21,7 +21,7 @@ use crate::peer::Peer;
 
 /// Another front-end that serves some paths of the HTTP port.
 #[derive(Clone, Debug)]
-pub struct Mount {
+pub struct MountedService {
     /// Returns true for the paths that the front-end serves.
     pub takes: fn(&str) -> bool,
     /// Returns true for the paths whose response may take arbitrarily long. Such a response ends
@@ -33,11 +33,11 @@ pub struct Mount {
     pub requests: mpsc::Sender<MountRequest>,
 }
 
-/// The response of a [`Mount`]. The body is the first chunk and, for a stream, a channel with the
-/// other chunks.
+/// The response of a [`MountedService`]. The body is the first chunk and, for a stream, a channel
+/// with the other chunks.
 pub type MountResponse = axum::http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
 
-/// A request for a [`Mount`].
+/// A request for a [`MountedService`].
 #[derive(Debug)]
 pub struct MountRequest {
     /// The request's method, path and headers.
@@ -90,7 +90,7 @@ impl AsRef<[u8]> for ChargedBody {
     }
 }
 
-impl Mount {
+impl MountedService {
     /// Forwards a request to the other front-end, and returns its response.
     pub(crate) async fn answer(
         &self,
@@ -107,18 +107,18 @@ impl Mount {
         let lost = |_| Error::unknown("the node was shut down before it answered");
         Ok(answer.await.map_err(lost)?.map(|(first, rest)| {
             let Some(rest) = rest else { return Body::from(first) };
-            let body = Body::new(Chunks { first: Some(first), rest });
+            let body = Body::new(ChunkedBody { first: Some(first), rest });
             open_ended.into_iter().fold(body, |body, mark| mark.during(body))
         }))
     }
 }
 
-struct Chunks {
+struct ChunkedBody {
     first: Option<Bytes>,
     rest: mpsc::Receiver<Bytes>,
 }
 
-impl HttpBody for Chunks {
+impl HttpBody for ChunkedBody {
     type Data = Bytes;
     type Error = Infallible;
 

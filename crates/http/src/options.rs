@@ -14,11 +14,11 @@ use quorate_env::net::Certificate;
 use quorate_env::{Clock, Env};
 use tokio::sync::{mpsc, watch};
 
-use crate::mount::Mount;
+use crate::mount::MountedService;
 use crate::pipe::Pipe;
 
 /// Returns the certificates that the node uses at the moment.
-pub type Certificates = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
+pub type CertificateProvider = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
 
 /// Settings and components of a [`crate::Server`].
 #[derive(Clone)]
@@ -48,13 +48,13 @@ pub struct Options {
     /// The node's observers of traffic.
     pub tap: Tap,
     /// The certificates, for the metrics and as further names of this node.
-    pub certificates: Option<Certificates>,
+    pub certificates: Option<CertificateProvider>,
     /// Becomes true when connections must end after their current request.
     pub shutdown: Option<watch::Receiver<bool>>,
     /// Receives the in-process Redis connections of `/v1/commands`. The receiver must serve them.
     pub pipes: Option<mpsc::Sender<Pipe>>,
     /// Another front-end to which some paths are delegated.
-    pub mount: Option<Mount>,
+    pub mount: Option<MountedService>,
     /// The clock for timeouts. Without a clock, there are no timeouts.
     pub clock: Option<Arc<dyn Clock>>,
     /// Runs the tasks of watches and locks on their connection's thread. If `None`, watches and

@@ -27,7 +27,7 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 use crate::error::{Problem, ProblemKind};
-use crate::guard::Guard;
+use crate::guard::RequestChecks;
 use crate::options::Options;
 use crate::peer::Peer;
 use crate::server::protect;
@@ -59,7 +59,7 @@ impl From<Denial> for Problem {
 /// Serves a page to browsers that address this host by IP address or as `localhost`.
 #[derive(Debug)]
 pub struct Page {
-    guard: Guard,
+    guard: RequestChecks,
     files: Router,
 }
 
@@ -72,7 +72,7 @@ impl Page {
             router.route(path, get(move || ready(dashboard::file(path, content))))
         });
         let files = files.fallback(|| ready(Problem::from(Denial::NoSuchPath)));
-        Self { guard: Guard::new(&Options::new("")), files }
+        Self { guard: RequestChecks::new(&Options::new("")), files }
     }
 
     /// Serves `stream` until it ends. `post` gets the path of each POST that passes the guards.

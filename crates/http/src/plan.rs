@@ -16,10 +16,10 @@ use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
 use quorate_api::{Error, Reply, Status};
-use quorate_cluster::plan::{Change, Layouts, Selection, WATCH_MAX};
+use quorate_cluster::plan::{LayoutPair, NamespaceChange, ProposalFilter, WATCH_MAX};
 use serde::Deserialize;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::prefix::{self, JsonPrefix};
@@ -49,12 +49,13 @@ struct PlanRequest {
 }
 
 impl PlanRequest {
-    fn layouts(&self, map: &ShardMap, caches: PrefixSet) -> Result<Layouts, Problem> {
+    fn layouts(&self, map: &ShardMap, caches: PrefixSet) -> Result<LayoutPair, Problem> {
         let prefixes =
             if self.prefixes.is_empty() { Vec::new() } else { prefix::from_json(&self.prefixes)? };
-        Layouts::new(map, caches, Change { prefixes: &prefixes, spreads: self.spread }).map_err(
-            |why| Problem::new(ProblemKind::Refused, format!("The split is impossible: {why}.")),
-        )
+        LayoutPair::new(map, caches, NamespaceChange { prefixes: &prefixes, spreads: self.spread })
+            .map_err(|why| {
+                Problem::new(ProblemKind::Refused, format!("The split is impossible: {why}."))
+            })
     }
 }
 
@@ -73,7 +74,10 @@ async fn caches(client: &Client, status: &Status) -> Result<PrefixSet, Problem> 
     PrefixSet::new(prefixes.into_iter().map(|it| (it, ()))).ok_or_else(Problem::unexpected_reply)
 }
 
-async fn plan(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn plan(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     nodes::authorize(&client)?;
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
@@ -98,7 +102,7 @@ async fn plan(RequestClient(client): RequestClient, request: Request) -> Result<
         }
     }
     let is_check = !asked.prefixes.is_empty() || asked.spread;
-    let selection = if asked.all { Selection::All } else { Selection::Helpful };
+    let selection = if asked.all { ProposalFilter::All } else { ProposalFilter::Helpful };
     let mut plan = if is_check { watched.check() } else { watched.propose(&before, selection) };
     if map_of(&after).namespaces() != map.namespaces() {
         plan.warnings.push("The namespaces changed during the watch. Watch again.".to_owned());

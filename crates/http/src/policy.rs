@@ -11,7 +11,7 @@ use axum::routing::get;
 use quorate_api::{AdminReply, AdminRequest};
 use quorate_cluster::documents::policy::PolicyView;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::{answer, json, query};
 
@@ -25,7 +25,7 @@ const POLICY: &str = concat!(
     ", where only voters is required"
 );
 
-async fn show(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn show(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     let AdminReply::Status(status) = client.ask(AdminRequest::ClusterStatus).await? else {
         return Err(Problem::unexpected_reply());
@@ -33,7 +33,10 @@ async fn show(RequestClient(client): RequestClient, uri: Uri) -> Result<Response
     answer::json(&client, &status.policy.as_ref().map(PolicyView::from))
 }
 
-async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn set(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let view: PolicyView = json::read(&client, body, json::ADMIN_BYTES_MAX, POLICY).await?;
@@ -42,7 +45,7 @@ async fn set(RequestClient(client): RequestClient, request: Request) -> Result<R
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
-async fn remove(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn remove(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     client.change(AdminRequest::SetPolicy(None)).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))

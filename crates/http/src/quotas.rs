@@ -12,7 +12,7 @@ use quorate_api::{AdminRequest, quota};
 use quorate_cluster::documents::memory::QuotaList;
 use serde::Deserialize;
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::growth::give;
 use crate::prefix::{self, JsonPrefix};
@@ -26,7 +26,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/cluster/quotas/remove", post(remove))
 }
 
-async fn list(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn list(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     // This request checks the permissions, and waits until this node has the current layout.
     client.demand(AdminRequest::Shards(Order::Show)).await?;
@@ -40,7 +40,10 @@ struct Set {
     quota_bytes: u64,
 }
 
-async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn set(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let expected = r#"{"prefixes":[{"prefix":"mail:"}],"quota_bytes":2147483648}"#;
@@ -59,7 +62,7 @@ struct Remove {
 }
 
 async fn remove(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();

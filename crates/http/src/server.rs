@@ -22,16 +22,16 @@ use tower::ServiceExt;
 use tracing::Instrument;
 
 use self::date::DateHeader;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::connection::{Refusal, TimeLimits};
 use crate::dialect::{hraftd, huffleraft, raftkv};
 use crate::error::{Problem, ProblemKind};
-use crate::guard::Guard;
-use crate::mount::Mount;
+use crate::guard::RequestChecks;
+use crate::mount::MountedService;
 use crate::options::Options;
 use crate::peer::Peer;
 use crate::session::challenge::Challenge;
-use crate::session::{Proof, Session};
+use crate::session::{Session, UnverifiedToken};
 use crate::{
     backup, cluster, commands, dashboard, doctor, events, health, history, index, keys, log,
     metrics, plan, session, settings, v1, versioned,
@@ -42,10 +42,10 @@ const DENIALS_MAX: usize = 128;
 
 /// Answers HTTP requests for one node; shared by all of its connections.
 pub struct Server {
-    pub(crate) guard: Guard,
+    pub(crate) guard: RequestChecks,
     router: Router,
     date: DateHeader,
-    mount: Option<Mount>,
+    mount: Option<MountedService>,
     pub(crate) client: Arc<Client>,
     pub(crate) buffers: Pool,
     pub(crate) time: Option<TimeLimits>,
@@ -61,7 +61,7 @@ impl fmt::Debug for Server {
 impl Server {
     /// A front-end for the node behind `handle`.
     pub fn new(handle: Handle, options: Options) -> Self {
-        let guard = Guard::new(&options);
+        let guard = RequestChecks::new(&options);
         let client = Arc::new(Client::new(handle, &options));
         let router = routes().with_state(Arc::clone(&client));
         let (head, stuck) = (options.head_time_max, options.stuck_time_max);
@@ -191,7 +191,12 @@ impl Server {
         response
     }
 
-    async fn mounted(&self, mount: &Mount, peer: &Arc<Peer>, request: (Parts, Body)) -> Response {
+    async fn mounted(
+        &self,
+        mount: &MountedService,
+        peer: &Arc<Peer>,
+        request: (Parts, Body),
+    ) -> Response {
         let answer = match self.guard.check_without_login(&request.0) {
             Ok(()) => mount.answer(peer, request).await,
             Err(problem) => {
@@ -247,7 +252,7 @@ impl Server {
         &self,
         peer: &Arc<Peer>,
         (mut head, body): (Parts, Body),
-        proof: &Proof,
+        proof: &UnverifiedToken,
     ) -> Response {
         let mut response = match self.check_session(peer, &mut head, proof).await {
             Ok(caller) => {
@@ -264,7 +269,7 @@ impl Server {
     }
 
     /// Returns the client through which the request's handler acts as `caller`.
-    fn client_for(&self, peer: &Arc<Peer>, head: &Parts, caller: Caller) -> RequestClient {
+    fn client_for(&self, peer: &Arc<Peer>, head: &Parts, caller: Caller) -> ClientExtractor {
         // Health checks need no permissions.
         let is_limited = !health::is_asked(head.uri.path());
         let end_ms = head.extensions.get::<Session>().map(|session| session.end_ms);
@@ -276,7 +281,7 @@ impl Server {
     async fn route(
         &self,
         peer: &Arc<Peer>,
-        client: RequestClient,
+        client: ClientExtractor,
         mut request: Request<Body>,
     ) -> Response {
         let path = request.uri().path();
@@ -296,7 +301,12 @@ impl Server {
     }
 
     /// Adds the extensions that the router's handler for `request` needs.
-    fn add_extensions(&self, peer: &Arc<Peer>, client: RequestClient, request: &mut Request<Body>) {
+    fn add_extensions(
+        &self,
+        peer: &Arc<Peer>,
+        client: ClientExtractor,
+        request: &mut Request<Body>,
+    ) {
         request.extensions_mut().insert(client);
         let path = request.uri().path();
         if [commands::PATH, plan::PATH, doctor::PATH, backup::TICKET_PATH].contains(&path)

@@ -21,9 +21,9 @@ use quorate_api::acl::Caller;
 use serde::Deserialize;
 use serde_json::json;
 
-pub(crate) use self::tokens::{Proof, Session, Sessions};
+pub(crate) use self::tokens::{Session, SessionManager, UnverifiedToken};
 use crate::binary::Binary;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::server::Server;
@@ -63,19 +63,19 @@ pub(crate) fn is_change(head: &Parts) -> bool {
 }
 
 /// Returns the request's unverified claim to a session, if it makes one.
-pub(crate) fn proof(head: &Parts, peer: &Peer) -> Option<Proof> {
+pub(crate) fn proof(head: &Parts, peer: &Peer) -> Option<UnverifiedToken> {
     let cookie = || cookie::value(head).unwrap_or_default().to_vec();
     if head.method == Method::GET
         && head.uri.path() == backup::PATH
         && let Some(ticket) = head.uri.query().and_then(|it| it.strip_prefix("ticket="))
     {
-        return Some(Proof::Ticket { ticket: ticket.into(), cookie: cookie() });
+        return Some(UnverifiedToken::Ticket { ticket: ticket.into(), cookie: cookie() });
     }
     let token = head.headers.get(HEADER).filter(|it| *it != NO_TOKEN)?.as_bytes().to_vec();
     Some(if peer.is_forwarded {
-        Proof::Forwarded { token }
+        UnverifiedToken::Forwarded { token }
     } else {
-        Proof::Page { token, cookie: cookie() }
+        UnverifiedToken::Page { token, cookie: cookie() }
     })
 }
 
@@ -108,7 +108,7 @@ pub(crate) async fn interrupt(client: &Client, peer: &Peer) -> Response {
 
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
 fn describe(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Ready<Result<Response, Problem>> {
     let has_session = request.extensions().get::<Session>().is_some();
@@ -127,7 +127,7 @@ impl Server {
         &self,
         peer: &Peer,
         head: &mut Parts,
-        proof: &Proof,
+        proof: &UnverifiedToken,
     ) -> Result<Caller, Problem> {
         self.guard.check_without_login(head)?;
         let verify = || self.client.sessions.as_ref()?.verify(&self.client.users(), proof);
@@ -136,7 +136,7 @@ impl Server {
             return Err(ended());
         };
         head.headers.remove(header::AUTHORIZATION);
-        if matches!(proof, Proof::Ticket { .. }) {
+        if matches!(proof, UnverifiedToken::Ticket { .. }) {
             head.uri = Uri::from_static(backup::PATH);
         }
         let caller = session.caller.clone();

@@ -14,7 +14,7 @@ use quorate_api::{CommandId, Error};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::query::Parameters;
 use crate::{Server, answer, json, path, query};
@@ -98,7 +98,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/settings/{name}/reset", post(reset))
 }
 
-async fn all(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn all(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     client.may_run(CommandId::Config, &[b"GET", b"*"])?;
     answer::json(&client, &ask(&client, None).await?)
@@ -110,7 +110,10 @@ struct Set {
     value: String,
 }
 
-async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn set(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     client.may_run(CommandId::Config, &[b"SET", b"settings", b""])?;
     let expected = r#"{"value":"4gb"}, with the value in quotes"#;
@@ -118,7 +121,7 @@ async fn set(RequestClient(client): RequestClient, request: Request) -> Result<R
     change(&client, &head.uri, Some(value)).await
 }
 
-async fn reset(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn reset(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     client.may_run(CommandId::Config, &[b"SET", b"settings", b""])?;
     change(&client, &uri, None).await
 }

@@ -9,7 +9,7 @@ use axum::routing::get;
 use quorate_cluster::documents::shards::{Layout, Shard, ShardList};
 
 use crate::answer;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::query::Parameters;
 
@@ -18,7 +18,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/cluster/shards", get(list))
 }
 
-async fn list(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn list(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let only_own = Parameters::of(&uri, &["own"])?.is_on("own")?;
     let status = client.status().await?;
     let shown = status.shards.iter().filter(|it| !only_own || it.member.is_some());

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 /// A status, divided into sections.
 #[derive(Debug, Serialize)]
-pub(crate) struct View<'a> {
+pub(crate) struct StatusView<'a> {
     id: &'a str,
     node: u64,
     addr: &'a str,
@@ -43,12 +43,12 @@ pub(crate) struct View<'a> {
     uptime_ms: Option<u64>,
     members: Vec<Member>,
     policy: Option<PolicyView>,
-    log: Log,
+    log: LogView,
     snapshot: Snapshot,
-    engine: Engine,
+    engine: EngineView,
     databases: Vec<Database>,
     counters: Counters,
-    backup: Option<Backup<'a>>,
+    backup: Option<BackupView<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     shards: Vec<Shard>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,29 +77,29 @@ impl<'a> From<&'a Alarm> for AlarmView<'a> {
 
 /// The scheduled backups.
 #[derive(Debug, Serialize)]
-struct Backup<'a> {
+struct BackupView<'a> {
     destination: &'a str,
     every_ms: u64,
     last: Option<LastBackup<'a>>,
     failure: Option<BackupFailure<'a>>,
     overdue: bool,
-    archive: Option<Archive<'a>>,
+    archive: Option<ArchiveView<'a>>,
 }
 
 #[derive(Debug, Serialize)]
-struct Archive<'a> {
+struct ArchiveView<'a> {
     every_ms: u128,
     index: Option<u64>,
     by: Option<&'a str>,
     lag_ms: u64,
     overdue: bool,
     failure: Option<&'a str>,
-    gap: Option<Gap>,
-    restorable: Option<Span>,
+    gap: Option<ArchiveGap>,
+    restorable: Option<RestorableSpan>,
 }
 
 #[derive(Debug, Serialize)]
-struct Gap {
+struct ArchiveGap {
     #[serde(skip_serializing_if = "Option::is_none")]
     shard: Option<u16>,
     first: u64,
@@ -107,16 +107,16 @@ struct Gap {
 }
 
 #[derive(Debug, Serialize)]
-struct Span {
+struct RestorableSpan {
     from_index: u64,
     from_ms: u64,
     to_index: u64,
     to_ms: u64,
 }
 
-impl<'a> From<(Duration, &'a ArchiveStatus)> for Archive<'a> {
+impl<'a> From<(Duration, &'a ArchiveStatus)> for ArchiveView<'a> {
     fn from((every, it): (Duration, &'a ArchiveStatus)) -> Self {
-        let span = |(from, to): (RecoveryPoint, RecoveryPoint)| Span {
+        let span = |(from, to): (RecoveryPoint, RecoveryPoint)| RestorableSpan {
             from_index: from.index,
             from_ms: from.at_ms,
             to_index: to.index,
@@ -130,7 +130,7 @@ impl<'a> From<(Duration, &'a ArchiveStatus)> for Archive<'a> {
             lag_ms: it.lag_ms,
             overdue: it.is_overdue,
             failure: it.failure.as_deref(),
-            gap: gap.map(|gap| Gap { shard, first: gap.first, last: gap.last }),
+            gap: gap.map(|gap| ArchiveGap { shard, first: gap.first, last: gap.last }),
             restorable: it.restorable.map(span),
         }
     }
@@ -153,7 +153,7 @@ struct BackupFailure<'a> {
     reason: &'a str,
 }
 
-impl<'a> From<&'a BackupStatus> for Backup<'a> {
+impl<'a> From<&'a BackupStatus> for BackupView<'a> {
     fn from(BackupStatus { schedule, history, is_overdue, archive, .. }: &'a BackupStatus) -> Self {
         Self {
             destination: &schedule.destination,
@@ -172,7 +172,7 @@ impl<'a> From<&'a BackupStatus> for Backup<'a> {
                 reason: &failure.reason,
             }),
             overdue: *is_overdue,
-            archive: schedule.archive_every.zip(archive.as_ref()).map(Archive::from),
+            archive: schedule.archive_every.zip(archive.as_ref()).map(ArchiveView::from),
         }
     }
 }
@@ -195,7 +195,7 @@ pub(crate) struct ClusterView<'a> {
     stamp_ms: u64,
     members: Vec<Member>,
     policy: Option<PolicyView>,
-    log: LogEnds,
+    log: LogRange,
     /// The shards as the responding node sees them, because each shard has its own leader.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) shards: Vec<Shard>,
@@ -205,7 +205,7 @@ pub(crate) struct ClusterView<'a> {
 
 /// The first and the last entry of a log.
 #[derive(Debug, Serialize)]
-struct LogEnds {
+struct LogRange {
     first: u64,
     last: u64,
 }
@@ -227,7 +227,7 @@ impl<'a> From<&'a Status> for ClusterView<'a> {
             stamp_ms: status.stamp_ms,
             members: status.members.iter().map(Member::from).collect(),
             policy: status.policy.as_ref().map(PolicyView::from),
-            log: LogEnds { first: status.log_first, last: status.log_last },
+            log: LogRange { first: status.log_first, last: status.log_last },
             shards: Vec::new(),
             layout: None,
         }
@@ -235,7 +235,7 @@ impl<'a> From<&'a Status> for ClusterView<'a> {
 }
 
 #[derive(Debug, Serialize)]
-struct Log {
+struct LogView {
     first: u64,
     last: u64,
     bytes: u64,
@@ -245,7 +245,7 @@ struct Log {
 }
 
 #[derive(Debug, Serialize)]
-struct Engine {
+struct EngineView {
     kind: &'static str,
     records: u64,
     payload_bytes: u64,
@@ -266,7 +266,7 @@ struct Counters {
     elections_won: u64,
 }
 
-impl<'a> From<&'a Status> for View<'a> {
+impl<'a> From<&'a Status> for StatusView<'a> {
     fn from(status: &'a Status) -> Self {
         // Every node knows its own highest format, so 0 means that another node sent this status.
         let told = status.format_highest > 0;
@@ -296,11 +296,11 @@ impl<'a> From<&'a Status> for View<'a> {
             uptime_ms: told.then_some(status.uptime_ms),
             members: status.members.iter().map(Member::from).collect(),
             policy: status.policy.as_ref().map(PolicyView::from),
-            log: Log::from(status),
+            log: LogView::from(status),
             snapshot: Snapshot::from(status),
-            engine: Engine::from(status),
+            engine: EngineView::from(status),
             databases: databases(status),
-            backup: status.backup.as_ref().map(Backup::from),
+            backup: status.backup.as_ref().map(BackupView::from),
             counters: Counters::from(status),
             shards: Shard::all_of(status),
             layout: Layout::of(status),
@@ -313,7 +313,7 @@ fn databases(status: &Status) -> Vec<Database> {
     databases.map(|&(db, keys, expires)| Database { db, keys, expires }).collect()
 }
 
-impl From<&Status> for Log {
+impl From<&Status> for LogView {
     fn from(status: &Status) -> Self {
         Self {
             first: status.log_first,
@@ -326,7 +326,7 @@ impl From<&Status> for Log {
     }
 }
 
-impl From<&Status> for Engine {
+impl From<&Status> for EngineView {
     fn from(status: &Status) -> Self {
         Self {
             kind: status.engine,

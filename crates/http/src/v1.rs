@@ -13,8 +13,8 @@ use axum::routing::get;
 use bytes::Bytes;
 use quorate_api::{Reply, limits};
 
-use crate::client::{Client, RequestClient};
-use crate::condition::{self, Condition, Freshness};
+use crate::client::{Client, ClientExtractor};
+use crate::condition::{self, Condition, ReadDecision};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, body, idempotency, path, query};
 
@@ -30,7 +30,7 @@ pub(crate) const PREFIX: &str = "/v1/kv/";
 const EXPIRES_AT: HeaderName = HeaderName::from_static("quorate-expires-at-ms");
 
 pub(crate) async fn read(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -54,9 +54,9 @@ pub(crate) async fn read(
         return Err(absent());
     };
     let mut response = match condition::freshness(&head.headers, revision)? {
-        Freshness::Failed => return Err(condition::failed(Some(revision))),
-        Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::value_as(content_type, &head.headers, client.hold(value)),
+        ReadDecision::Failed => return Err(condition::failed(Some(revision))),
+        ReadDecision::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
+        ReadDecision::Send => answer::value_as(content_type, &head.headers, client.hold(value)),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(revision));
@@ -69,7 +69,7 @@ pub(crate) async fn read(
 }
 
 pub(crate) async fn put(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -94,7 +94,7 @@ pub(crate) async fn put(
 }
 
 async fn delete(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();

@@ -13,7 +13,7 @@
 use quorate_api::Args;
 use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_rdb::document::may_match_many;
-use quorate_rdb::{CommandBuilder, Key, Piece};
+use quorate_rdb::{CommandBuilder, KeyMeta, ValuePiece};
 
 use super::blocks::BlockBuilder;
 use super::commands::{self, is, number};
@@ -77,7 +77,7 @@ pub(crate) fn copy_groups(
     dumps: &mut DumpFetcher<'_>,
     blocks: &mut BlockBuilder,
 ) -> Outcome<()> {
-    let mut groups = GroupSink(blocks);
+    let mut groups = ConsumerGroupSink(blocks);
     let mut copy = |dumps: &mut DumpFetcher<'_>, streams: Keys| {
         dumps.fetch_all(streams, &mut groups, |_, _, _| Ok(()))
     };
@@ -109,14 +109,14 @@ fn is_inexact(args: Args<'_>) -> bool {
 }
 
 /// A sink that overwrites the consumer groups of each stream, but not the stream's entries.
-struct GroupSink<'a>(&'a mut BlockBuilder);
+struct ConsumerGroupSink<'a>(&'a mut BlockBuilder);
 
-impl Sink for GroupSink<'_> {
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+impl Sink for ConsumerGroupSink<'_> {
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let mut rebuild = CommandBuilder::onto(&key.name, key.deadline_ms);
         let unfit = |cause| StepError::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
         while let Some(piece) = pieces()? {
-            if matches!(piece, Piece::Group(_))
+            if matches!(piece, ValuePiece::Group(_))
                 && let Some(command) = rebuild.command(&piece).map_err(unfit)?
             {
                 self.0.command(key.db, command.as_args())?;

@@ -10,20 +10,20 @@ use std::io::{BufRead as _, BufReader, Read};
 use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{Progress, Unit};
 use quorate_client::redis::connection::Endpoint;
-use quorate_rdb::{Key, Piece};
+use quorate_rdb::{KeyMeta, ValuePiece};
 use serde_json::Value;
 
 use self::restoring::RestoreSink;
-use crate::clock::Clock;
-use crate::compare::Comparison;
+use crate::clock::ClusterClock;
+use crate::compare::KeyComparer;
 use crate::mapping::KeyFilter;
 use crate::sink::{self, NextPieceFn, Sink};
-use crate::survey::Findings;
-use crate::target::Target;
+use crate::survey::ProblemList;
+use crate::target::TargetClient;
 
 /// What a restore does with each key of the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum RestoreMode {
     /// Compare the key with the cluster's key.
     Check,
     /// Write the key unless the cluster has a key of that name.
@@ -40,7 +40,7 @@ pub struct RestoreCounts {
     /// The number of function libraries in the backup. Libraries are never copied.
     pub libraries: u64,
     /// For each outcome: the number of keys, and for some outcomes the names of the first keys.
-    outcomes: Vec<(&'static str, Findings)>,
+    outcomes: Vec<(&'static str, ProblemList)>,
 }
 
 impl RestoreCounts {
@@ -65,12 +65,12 @@ impl RestoreCounts {
     }
 }
 
-fn unlisted(count: u64) -> Findings {
-    Findings { count, listed: Vec::new() }
+fn unlisted(count: u64) -> ProblemList {
+    ProblemList { count, listed: Vec::new() }
 }
 
 /// A connection to the cluster into which keys are restored.
-pub struct RestoreClient(Target);
+pub struct RestoreClient(TargetClient);
 
 impl std::fmt::Debug for RestoreClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -83,9 +83,9 @@ impl RestoreClient {
     ///
     /// # Errors
     /// No node answers, or the cluster can't take the import now.
-    pub fn open(way_in: &Endpoint, addrs: &[String], mode: Mode) -> Outcome<Self> {
-        let mut target = Target::open(way_in, addrs)?;
-        if mode != Mode::Check {
+    pub fn open(way_in: &Endpoint, addrs: &[String], mode: RestoreMode) -> Outcome<Self> {
+        let mut target = TargetClient::open(way_in, addrs)?;
+        if mode != RestoreMode::Check {
             target.find_routes()?;
             restoring::earlier_run(&mut target)?;
             restoring::check_rights(&mut target)?;
@@ -101,10 +101,10 @@ impl RestoreClient {
         self,
         input: &mut dyn Read,
         selection: &KeyFilter,
-        mode: Mode,
+        mode: RestoreMode,
     ) -> Outcome<RestoreCounts> {
         let Self(mut target) = self;
-        let mut give = |clock: Clock, sink: &mut dyn Sink| {
+        let mut give = |clock: ClusterClock, sink: &mut dyn Sink| {
             let (tally, progress) = (RestoreCounts::default(), Progress::new());
             let mut living = UnexpiredSink { sink, clock, tally, expired: 0, progress };
             let mut input = BufReader::new(&mut *input);
@@ -113,10 +113,10 @@ impl RestoreClient {
             }
             Ok::<_, StepError>((living.tally, living.expired))
         };
-        if mode == Mode::Check {
-            let clock = Clock::of(&mut target)?;
-            let mut comparison = Comparison::new(target, selection, u64::MAX);
-            comparison.missing = Some(Findings::default());
+        if mode == RestoreMode::Check {
+            let clock = ClusterClock::of(&mut target)?;
+            let mut comparison = KeyComparer::new(target, selection, u64::MAX);
+            comparison.missing = Some(ProblemList::default());
             let (tally, expired) = give(clock, &mut comparison)?;
             comparison.flush()?;
             let (missing, different) =
@@ -135,7 +135,7 @@ impl RestoreClient {
             .and_then(|given| restoring.finish().map(|()| given));
         let (tally, expired) = given.map_err(|halt| restoring.give_up(&halt))?;
         let mut outcomes = vec![("restored", unlisted(restoring.restored))];
-        outcomes.extend((mode == Mode::Missing).then_some(("left_alone", restoring.left)));
+        outcomes.extend((mode == RestoreMode::Missing).then_some(("left_alone", restoring.left)));
         outcomes.push(("expired", unlisted(expired + restoring.expired)));
         Ok(RestoreCounts { outcomes, ..tally })
     }
@@ -145,24 +145,24 @@ impl RestoreClient {
 /// thereby delete, a key that was written after the backup.
 struct UnexpiredSink<'a> {
     sink: &'a mut dyn Sink,
-    clock: Clock,
+    clock: ClusterClock,
     tally: RestoreCounts,
     expired: u64,
     progress: Progress,
 }
 
 impl Sink for UnexpiredSink<'_> {
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         self.tally.keys += 1;
         self.progress.show("done", Unit::Keys, self.tally.keys, None);
         let now_ms = self.clock.now_ms();
         let lives = |deadline_ms: Option<u64>| deadline_ms.is_none_or(|ms| ms > now_ms);
         let mut next = || loop {
             match pieces()? {
-                Some(Piece::Hash(mut fields)) => {
+                Some(ValuePiece::Hash(mut fields)) => {
                     fields.retain(|field| lives(field.deadline_ms));
                     if !fields.is_empty() {
-                        return Ok(Some(Piece::Hash(fields)));
+                        return Ok(Some(ValuePiece::Hash(fields)));
                     }
                 }
                 other => return Outcome::Ok(other),

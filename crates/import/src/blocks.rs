@@ -12,7 +12,7 @@ use quorate_api::limits::{COMMAND_BYTES_MAX, IMPORT_POSITION_BYTES_MAX, UNSTAGED
 use quorate_api::{Args, OwnedArgs};
 use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{put_command, put_header, put_word};
-use quorate_rdb::{CommandBuilder, Key, Piece};
+use quorate_rdb::{CommandBuilder, KeyMeta, ValuePiece};
 
 use super::commands::{self, CommandReader};
 use super::record::Position;
@@ -34,7 +34,7 @@ const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
 /// A batch of commands that the cluster applies atomically, together with the source position.
 #[derive(Debug, Default)]
-pub(crate) struct Block {
+pub(crate) struct CommandBlock {
     /// The index of the source shard.
     pub(crate) shard: usize,
     /// The index of the block's route; see [`Route::at`].
@@ -50,7 +50,7 @@ pub(crate) struct Block {
     pub(crate) follows: Vec<Receiver<()>>,
 }
 
-impl Block {
+impl CommandBlock {
     /// Describes the command at index `at` and its key, for a message.
     pub(crate) fn describe(&self, at: usize) -> String {
         self.inspect(at, commands::describe).unwrap_or_else(|| "a command".to_owned())
@@ -100,7 +100,7 @@ impl PendingBlock {
 pub(crate) struct BlockBuilder {
     routes: Arc<Routes>,
     /// The writer's queue for each Raft group of the cluster.
-    writers: Vec<SyncSender<Block>>,
+    writers: Vec<SyncSender<CommandBlock>>,
     shard: usize,
     /// The pending commands of each route.
     parts: Vec<PendingBlock>,
@@ -118,7 +118,7 @@ pub(crate) struct BlockBuilder {
 
 impl BlockBuilder {
     pub(crate) fn new(
-        (routes, writers): (Arc<Routes>, Vec<SyncSender<Block>>),
+        (routes, writers): (Arc<Routes>, Vec<SyncSender<CommandBlock>>),
         shard: usize,
         position: Position,
     ) -> Self {
@@ -232,33 +232,40 @@ impl BlockBuilder {
             {
                 let (precedes, applied) = sync_channel(1);
                 follows.push(applied);
-                self.send(route, Block { precedes: Some(precedes), ..block })?;
+                self.send(route, CommandBlock { precedes: Some(precedes), ..block })?;
             }
         }
         let block = self.take(routes.root());
-        self.send(routes.root(), Block { follows, ..block })
+        self.send(routes.root(), CommandBlock { follows, ..block })
     }
 
-    fn take(&mut self, route: &Route) -> Block {
+    fn take(&mut self, route: &Route) -> CommandBlock {
         let mut part = self.parts.get_mut(route.at).map(std::mem::take).unwrap_or_default();
         part.end_pairs();
         route.put_exec(&mut part.bytes);
         let (shard, position, commands) =
             (self.shard, self.position, part.commands + route.added_commands());
-        Block { shard, route: route.at, bytes: part.bytes, commands, position, ..Block::default() }
+        CommandBlock {
+            shard,
+            route: route.at,
+            bytes: part.bytes,
+            commands,
+            position,
+            ..CommandBlock::default()
+        }
     }
 
-    fn send(&self, route: &Route, block: Block) -> Outcome<()> {
+    fn send(&self, route: &Route, block: CommandBlock) -> Outcome<()> {
         self.writers.get(route.chain).and_then(|it| it.send(block).ok()).ok_or(StepError::Elsewhere)
     }
 }
 
 impl Sink for BlockBuilder {
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let route = self.routes.of_key(key.db, &key.name).at;
         let mut rebuild = CommandBuilder::new(&key.name, key.deadline_ms);
         while let Some(piece) = pieces()? {
-            if let Piece::String(value) = &piece
+            if let ValuePiece::String(value) = &piece
                 && key.deadline_ms.is_none()
                 && key.name.len() + value.len() <= GATHERED_BYTES_MAX
             {
@@ -296,11 +303,11 @@ mod tests {
     use super::*;
 
     /// Returns the blocks that `work` produces.
-    fn made(work: impl FnOnce(&mut BlockBuilder)) -> Vec<Block> {
+    fn made(work: impl FnOnce(&mut BlockBuilder)) -> Vec<CommandBlock> {
         made_for(Routes::default(), work)
     }
 
-    fn made_for(routes: Routes, work: impl FnOnce(&mut BlockBuilder)) -> Vec<Block> {
+    fn made_for(routes: Routes, work: impl FnOnce(&mut BlockBuilder)) -> Vec<CommandBlock> {
         let (writer, written) = sync_channel(100);
         let mut blocks = BlockBuilder::new((routes.into(), vec![writer; 3]), 0, Position::Start);
         work(&mut blocks);
@@ -339,7 +346,8 @@ mod tests {
                 blocks.reach(Position::Commands { offset, db: 0 });
             }
         });
-        let increments = |block: &Block| block.bytes.windows(4).filter(|it| it == b"INCR").count();
+        let increments =
+            |block: &CommandBlock| block.bytes.windows(4).filter(|it| it == b"INCR").count();
         let found =
             blocks.iter().map(|block| (block.route, increments(block), block.follows.len()));
         assert_eq!(Vec::from_iter(found), [(1, 1, 0), (2, 3, 0), (0, 0, 2)]);

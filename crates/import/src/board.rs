@@ -72,7 +72,7 @@ impl Retries {
 /// A part of the source that is read as one ordered stream: a file, a server, or a shard of a Redis
 /// Cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Shard {
+pub(crate) struct SourceShard {
     /// The shard's name in the import record.
     pub(crate) name: String,
     /// The replication ID or server run ID to which the shard's positions refer.
@@ -92,7 +92,7 @@ pub(crate) struct Shard {
     arrivals: Mutex<VecDeque<(u64, Instant)>>,
 }
 
-impl Shard {
+impl SourceShard {
     pub(crate) fn new(name: &str) -> Arc<Self> {
         Arc::new(Self { name: name.to_owned(), ..Self::default() })
     }
@@ -136,7 +136,7 @@ pub(crate) struct ImportState {
     pub(crate) done: AtomicU64,
     pub(crate) total: AtomicU64,
     /// The shards that are followed, and the unit of their lag.
-    pub(crate) followed: Mutex<(Vec<Arc<Shard>>, &'static str)>,
+    pub(crate) followed: Mutex<(Vec<Arc<SourceShard>>, &'static str)>,
     /// True once the operator has requested the cut-over.
     pub(crate) cuts_over: AtomicBool,
     /// The servers whose writes are paused; `None` once the import has failed.
@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn the_line_has_a_bar_while_keys_are_copied_and_the_lag_after_that() {
         let (import_state, shard) =
-            (ImportState::new(std::sync::mpsc::channel().0), Shard::new(""));
+            (ImportState::new(std::sync::mpsc::channel().0), SourceShard::new(""));
         *locked(&import_state.followed) = (vec![Arc::clone(&shard)], "bytes");
         import_state.begin("copied", Unit::Keys, 10);
         import_state.done.store(4, SeqCst);

@@ -13,11 +13,11 @@ use std::sync::Arc;
 
 use quorate_client::halt::{Outcome, StepError};
 
-use super::board::Shard;
+use super::board::SourceShard;
 use super::job::random_step;
 use super::record::{Position, ProgressRecord};
 use super::routes::{Route, Routes};
-use super::target::{END, Target, displaced};
+use super::target::{END, TargetClient, displaced};
 
 /// The last import step applied in one Raft group, and the record that it stored.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,7 @@ pub(crate) struct Checkpoint {
 impl Checkpoint {
     /// Stores the first step in the group of `route`.
     pub(crate) fn begin(
-        target: &mut Target,
+        target: &mut TargetClient,
         route: &Route,
         record: ProgressRecord,
         holds_expiry: bool,
@@ -42,7 +42,7 @@ impl Checkpoint {
     /// Takes over the import `run` by adding a step, after applying `change` to its record. Blocks
     /// sent by an earlier process can no longer take effect afterwards.
     pub(crate) fn take_over(
-        target: &mut Target,
+        target: &mut TargetClient,
         route: &Route,
         run: u64,
         change: impl Fn(&mut ProgressRecord),
@@ -69,7 +69,11 @@ pub(crate) struct Checkpoints(pub(crate) Vec<Checkpoint>);
 
 impl Checkpoints {
     /// Takes over the shards' chains that belong to `root`, and begins the others.
-    pub(crate) fn of(target: &mut Target, root: Checkpoint, holds_expiry: bool) -> Outcome<Self> {
+    pub(crate) fn of(
+        target: &mut TargetClient,
+        root: Checkpoint,
+        holds_expiry: bool,
+    ) -> Outcome<Self> {
         let (routes, record) = (target.routes(), root.record.clone());
         let mut checkpoints = vec![root];
         for route in routes.shards() {
@@ -100,7 +104,7 @@ impl Checkpoints {
     /// Adds facts about the `source` that only the shards' records may contain to the root group's
     /// record: the snapshot or server process that the first keys came from, whether the replay has
     /// stopped, and whether the cut-over was recopying keys.
-    pub(crate) fn complete_root(&mut self, routes: &Routes, source: &[Arc<Shard>]) {
+    pub(crate) fn complete_root(&mut self, routes: &Routes, source: &[Arc<SourceShard>]) {
         for (route, of) in routes.all().skip(1).flat_map(|it| source.iter().map(move |of| (it, of)))
         {
             let known = route.position_in(&self.at(route).record, &of.name);
@@ -119,7 +123,7 @@ impl Checkpoints {
     /// Runs `commands` as the next step on `route`.
     pub(crate) fn step(
         &mut self,
-        target: &mut Target,
+        target: &mut TargetClient,
         route: &Route,
         commands: &[&[&[u8]]],
     ) -> Outcome<()> {
@@ -129,7 +133,7 @@ impl Checkpoints {
     }
 
     /// Ends the import in all groups. The root group runs `commands` in its final transaction.
-    pub(crate) fn end(mut self, target: &mut Target, commands: &[&[&[u8]]]) -> Outcome<()> {
+    pub(crate) fn end(mut self, target: &mut TargetClient, commands: &[&[&[u8]]]) -> Outcome<()> {
         let routes = target.routes();
         routes.shards().try_for_each(|route| self.step(target, route, &[END]))?;
         self.step(target, routes.root(), &[commands, &[END]].concat())
@@ -159,7 +163,7 @@ mod tests {
             let with_id = |position| ("id".to_owned(), position);
             checkpoints.0[0].record.shards.extend(of_root.map(|it| ("a".to_owned(), with_id(it))));
             checkpoints.0[1].record.shards.insert(route.position_name("a"), with_id(of_shard));
-            checkpoints.complete_root(&routes, &[Shard::new("a"), Shard::new("b")]);
+            checkpoints.complete_root(&routes, &[SourceShard::new("a"), SourceShard::new("b")]);
             assert_eq!(
                 checkpoints.0[0].record.shards,
                 [("a".to_owned(), with_id(expected))].into()

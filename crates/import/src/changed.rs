@@ -15,8 +15,8 @@ use std::time::Instant;
 use quorate_client::halt::Outcome;
 
 use super::blocks::BlockBuilder;
-use super::board::{ImportState, Shard, locked};
-use super::commands::{self, Command, CommandAction, Origin};
+use super::board::{ImportState, SourceShard, locked};
+use super::commands::{self, Command, CommandAction, SourceKind};
 use super::dumps::DumpFetcher;
 use super::events::KeyNames;
 use super::mapping::KeyFilter;
@@ -47,7 +47,7 @@ impl<'a> ChangedKeys<'a> {
     pub(crate) fn note(
         &mut self,
         command: &Command<'_>,
-        (db, origin): (&mut u64, Origin),
+        (db, origin): (&mut u64, SourceKind),
         blocks: &mut BlockBuilder,
     ) -> Outcome<()> {
         let (args, selection) = (command.args, self.selection);
@@ -80,7 +80,7 @@ impl<'a> ChangedKeys<'a> {
             None => {
                 // Treating a non-key argument as a key would delete an unrelated key in a merge,
                 // and cause MOVED in a Redis Cluster.
-                let written = match origin == Origin::Whole && !selection.merges {
+                let written = match origin == SourceKind::Whole && !selection.merges {
                     true => commands::possibly_written(*db, args),
                     false => commands::written(*db, args),
                 };
@@ -101,7 +101,7 @@ impl<'a> ChangedKeys<'a> {
     pub(crate) fn copy(
         &mut self,
         (offset, db): (u64, u64),
-        (import_state, shard): (&ImportState, &Shard),
+        (import_state, shard): (&ImportState, &SourceShard),
         blocks: &mut BlockBuilder,
     ) -> Outcome<()> {
         if offset < self.round_end {

@@ -5,16 +5,16 @@ use std::time::Instant;
 use quorate_client::halt::{Outcome, StepError};
 
 use crate::compare;
-use crate::target::Target;
+use crate::target::TargetClient;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Clock {
+pub(crate) struct ClusterClock {
     wall_ms: u64,
     read_at: Instant,
 }
 
-impl Clock {
-    pub(crate) fn of(target: &mut Target) -> Outcome<Self> {
+impl ClusterClock {
+    pub(crate) fn of(target: &mut TargetClient) -> Outcome<Self> {
         let time = target.retry(|it| it.demand(&["TIME"]))?;
         let no_time = || StepError::Failed("the cluster sent an invalid reply to TIME".to_owned());
         let wall_ms = compare::time_ms(&time).ok_or_else(no_time)?.unsigned_abs();

@@ -8,7 +8,7 @@ use quorate_api::command::Family;
 use quorate_api::limits::{ARGS_MAX, DATABASES, KEY_BYTES_MAX, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, OwnedArgs, Span, command};
 use quorate_client::halt::{Outcome, StepError, key_name};
-use quorate_rdb::Quoted;
+use quorate_rdb::QuotedName;
 
 use super::blocks::{BYTES_MAX, BYTES_PER_ARG, BlockBuilder};
 use super::mapping::KeyFilter;
@@ -236,7 +236,7 @@ pub(crate) fn is_beyond(db: u64) -> bool {
 
 /// Names a command and its key in a message.
 pub(crate) fn describe(db: u64, args: Args<'_>) -> String {
-    let name = Quoted(&args.at(0).to_ascii_uppercase()).to_string();
+    let name = QuotedName(&args.at(0).to_ascii_uppercase()).to_string();
     keys(args)
         .first()
         .map_or_else(|| name.clone(), |key| format!("{name} of {}", key_name(db, key)))
@@ -244,7 +244,7 @@ pub(crate) fn describe(db: u64, args: Args<'_>) -> String {
 
 /// The kind of server that a command stream comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum SourceKind {
     /// A standalone server, which holds all keys.
     Whole,
     /// A shard of a Redis Cluster. Every shard has the same functions, so only the first shard's
@@ -270,11 +270,11 @@ pub(crate) enum CommandAction {
 /// Returns the handling of a command that modifies no key, or `None` for any other command.
 pub(crate) fn apart_from_keys(
     args: Args<'_>,
-    origin: Origin,
+    origin: SourceKind,
     selection: &KeyFilter,
 ) -> Outcome<Option<CommandAction>> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
-    let is_shard = origin != Origin::Whole;
+    let is_shard = origin != SourceKind::Whole;
     Ok(Some(if let Some(db) = selected(args) {
         CommandAction::Select(db)
     } else if is_any(&["MULTI"]) {
@@ -292,9 +292,9 @@ pub(crate) fn apart_from_keys(
     {
         return Err(StepError::Spoiled(format!(
             "the source sent {}: slots were migrated or flushed, which can't be followed",
-            Quoted(args.at(0))
+            QuotedName(args.at(0))
         )));
-    } else if origin == (Origin::Shard { is_first: false }) && is_any(&["FUNCTION"]) {
+    } else if origin == (SourceKind::Shard { is_first: false }) && is_any(&["FUNCTION"]) {
         CommandAction::Nothing
     } else {
         return Ok(None);
@@ -305,7 +305,7 @@ pub(crate) fn apart_from_keys(
 pub(crate) fn meaning(
     command: &Command<'_>,
     db: u64,
-    origin: Origin,
+    origin: SourceKind,
     selection: &KeyFilter,
 ) -> Outcome<CommandAction> {
     if let Some(meaning) = apart_from_keys(command.args, origin, selection)? {
@@ -371,7 +371,7 @@ pub(crate) fn flush(databases: &[u64], blocks: &mut BlockBuilder) -> Outcome<()>
 pub(crate) fn replay(
     command: &Command<'_>,
     db: &mut u64,
-    (origin, selection): (Origin, &KeyFilter),
+    (origin, selection): (SourceKind, &KeyFilter),
     blocks: &mut BlockBuilder,
 ) -> Outcome<()> {
     let args = command.args;
@@ -401,7 +401,7 @@ mod tests {
     use super::*;
     use quorate_client::redis::connection::encoded;
 
-    fn meant(line: &str, origin: Origin) -> String {
+    fn meant(line: &str, origin: SourceKind) -> String {
         let bytes = encoded(&line.split(' ').collect::<Vec<_>>());
         let mut commands = CommandReader::new(bytes.as_slice(), 0);
         let selection = KeyFilter { skipped: vec!["tmp:*".to_owned()], ..KeyFilter::default() };
@@ -458,7 +458,7 @@ mod tests {
             ("bf.add k 1", r#""BF.ADD" of key "k" of database 2: Quorate has no such"#),
             ("RENAME tmp:1 k", r#""RENAME" of key "tmp:1" of database 2: --db, --match or"#),
         ] {
-            let meant = meant(line, Origin::Whole);
+            let meant = meant(line, SourceKind::Whole);
             assert!(meant.starts_with(expected), "{line}: {meant}");
         }
     }
@@ -466,7 +466,9 @@ mod tests {
     #[test]
     fn a_shard_that_is_flushed_or_gets_slots_is_not_followed() {
         for line in ["FLUSHALL", "RESTORE-ASKING k 0 x", "CLUSTER SYNCSLOTS CONF", "TRIMSLOTS"] {
-            assert!(meant(line, Origin::Shard { is_first: true }).contains("can't be followed"));
+            assert!(
+                meant(line, SourceKind::Shard { is_first: true }).contains("can't be followed")
+            );
         }
     }
 

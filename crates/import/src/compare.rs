@@ -13,7 +13,7 @@ use std::sync::Arc;
 use quorate_api::Args;
 use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{field, items, put_command, text};
-use quorate_rdb::{Key, Quoted};
+use quorate_rdb::{KeyMeta, QuotedName};
 use quorate_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -22,8 +22,8 @@ use super::job::now_ms;
 use super::mapping::{KeyFilter, Mapping};
 use super::probes::{CheckBuilder, MatchRule, ReadCheck};
 use super::sink::{NextPieceFn, Sink};
-use super::survey::{Findings, KeyCount};
-use super::target::Target;
+use super::survey::{KeyCount, ProblemList};
+use super::target::TargetClient;
 use super::unverified::UnverifiedKeys;
 
 /// The limits of one pipelined batch: the number of reads, and the approximate size of the replies.
@@ -32,8 +32,8 @@ const BATCH_BYTES: usize = 1024 * 1024;
 /// The tolerated clock skew between the source, the cluster and the importer's host.
 pub(crate) const CLOCKS_MS: u64 = 5000;
 
-pub(crate) struct Comparison {
-    pub(crate) target: Target,
+pub(crate) struct KeyComparer {
+    pub(crate) target: TargetClient,
     /// How many keys of each database are compared.
     pub(crate) keys_max: u64,
     mapping: Mapping,
@@ -52,9 +52,9 @@ pub(crate) struct Comparison {
     /// found.
     number: u64,
     reported: u64,
-    pub(crate) differences: Findings,
+    pub(crate) differences: ProblemList,
     /// If set, keys missing from the cluster are listed here instead of in `differences`.
-    pub(crate) missing: Option<Findings>,
+    pub(crate) missing: Option<ProblemList>,
     /// If it is set, the keys that differ go here to be compared again, because the source may be
     /// writing them.
     pub(crate) deferred: Option<Arc<UnverifiedKeys>>,
@@ -63,8 +63,8 @@ pub(crate) struct Comparison {
     pub(crate) notes: Vec<String>,
 }
 
-impl Comparison {
-    pub(crate) fn new(target: Target, selection: &KeyFilter, keys_max: u64) -> Self {
+impl KeyComparer {
+    pub(crate) fn new(target: TargetClient, selection: &KeyFilter, keys_max: u64) -> Self {
         Self {
             target,
             keys_max,
@@ -78,7 +78,7 @@ impl Comparison {
             batch_bytes: 0,
             number: 0,
             reported: 0,
-            differences: Findings::default(),
+            differences: ProblemList::default(),
             missing: None,
             deferred: None,
             hint: "",
@@ -241,7 +241,7 @@ impl Comparison {
                 let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
                 self.differences.add(format!(
                     "the function library {} is missing or different in the cluster",
-                    Quoted(head)
+                    QuotedName(head)
                 ));
             }
         }
@@ -278,13 +278,15 @@ fn difference(probe: &ReadCheck, found: &Value) -> String {
         (Value::Int(found), Value::Int(expected), _) => {
             format!("its {what} is {expected} at the source, {found} in the cluster")
         }
-        (.., Some((name, _))) => format!("there is a difference in the {what} {}", Quoted(name)),
+        (.., Some((name, _))) => {
+            format!("there is a difference in the {what} {}", QuotedName(name))
+        }
         _ => format!("there is a difference in its {what}"),
     }
 }
 
-impl Sink for Comparison {
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+impl Sink for KeyComparer {
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         self.number += 1;
         *self.compared.entry(key.db).or_default() += 1;
         let mut probes = CheckBuilder::new(key, now_ms() + CLOCKS_MS);
@@ -345,15 +347,15 @@ impl TouchedKeys {
     }
 
     /// Returns a sink that passes only the unmodified keys to `comparison`.
-    pub(crate) fn without<'a>(&'a self, comparison: &'a mut Comparison) -> impl Sink + 'a {
+    pub(crate) fn without<'a>(&'a self, comparison: &'a mut KeyComparer) -> impl Sink + 'a {
         UntouchedSink(self, comparison)
     }
 }
 
-struct UntouchedSink<'a>(&'a TouchedKeys, &'a mut Comparison);
+struct UntouchedSink<'a>(&'a TouchedKeys, &'a mut KeyComparer);
 
 impl Sink for UntouchedSink<'_> {
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let (word, bit) = TouchedKeys::place(&key.name);
         let is_touched = self.0.bits.get(word).is_some_and(|word| word & bit != 0);
         if is_touched { Ok(()) } else { self.1.key(key, pieces) }

@@ -11,10 +11,10 @@ use quorate_client::redis::connection::{Connection, Endpoint};
 
 use super::omitted;
 use super::options::Options;
-use super::servers::{self, Servers};
+use super::servers::{self, SourceTopology};
 use super::settings::Settings;
-use super::survey::{Findings, SourceStats};
-use super::target::Target;
+use super::survey::{ProblemList, SourceStats};
+use super::target::TargetClient;
 use super::usage::{self, CommandUsage};
 
 /// Redis Cluster is designed for at most 1,000 nodes.
@@ -35,7 +35,7 @@ const SENTINELS: &str = "sentinels monitor the source. Quorate's nodes act as se
 
 /// The findings from the source servers inspected so far.
 #[derive(Default)]
-struct Inspection {
+struct SourceFindings {
     /// The run IDs of the inspected servers, because one server can have several addresses.
     run_ids: BTreeSet<String>,
     first_primary: Option<Endpoint>,
@@ -43,21 +43,21 @@ struct Inspection {
     settings: BTreeSet<String>,
     disabled: BTreeSet<String>,
     has_sentinels: bool,
-    unchecked: Findings,
+    unchecked: ProblemList,
 }
 
 /// Adds the differences between `servers` and the cluster to `source_stats`. A file has no servers.
 pub(crate) fn report(
-    servers: Option<&Servers>,
+    servers: Option<&SourceTopology>,
     options: &Options,
-    target: &mut Target,
+    target: &mut TargetClient,
     source_stats: &mut SourceStats,
 ) -> Outcome<()> {
     let Some(servers) = servers else {
         source_stats.notes.extend(options.checks.then(|| ONLY_DATA.to_owned()));
         return Ok(());
     };
-    let mut found = Inspection::default();
+    let mut found = SourceFindings::default();
     if options.checks {
         NEVER_VISIBLE.into_iter().for_each(|what| found.unchecked.add(what.to_owned()));
     }
@@ -95,7 +95,7 @@ fn report_usage(
 ) -> Outcome<()> {
     let selection = &options.selection;
     let is_partial = selection.has_patterns() || !selection.mapping.databases.is_empty();
-    let mut others = Findings::default();
+    let mut others = ProblemList::default();
     for command in usage.unsupported() {
         if options.checks && !is_partial && command.accesses_data(source)? {
             source_stats.problems.add(format!(
@@ -115,9 +115,9 @@ fn report_usage(
     Ok(())
 }
 
-impl Inspection {
+impl SourceFindings {
     /// Inspects `servers`, and all servers that are linked to them by replication.
-    fn inspect_all(&mut self, servers: &Servers, cluster: &Settings) {
+    fn inspect_all(&mut self, servers: &SourceTopology, cluster: &Settings) {
         let known = servers.shards.iter().flat_map(|(_, servers)| servers);
         let mut queue = VecDeque::from_iter(known.map(|server| server.addr.clone()));
         let mut seen = BTreeSet::from_iter(queue.iter().cloned());

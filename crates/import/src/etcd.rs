@@ -14,12 +14,12 @@ use quorate_api::limits::{KEY_BYTES_MAX, LEASE_SECONDS_MIN, VALUE_BYTES_MAX};
 use quorate_api::versioned::{
     Import, ImportStep, ImportedLease, KeyRange, KeyValue, RangeRequest, Request,
 };
-use quorate_client::content::{Content, Coverage};
+use quorate_client::content::{Content, ToolSupport};
 use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{self, Progress, Unit};
 use quorate_client::redis::connection::{Endpoint, field};
 use quorate_client::redis::{Cluster, unexpected};
-use quorate_rdb::Quoted;
+use quorate_rdb::QuotedName;
 use quorate_resp::Value;
 
 use self::source::Source;
@@ -62,10 +62,10 @@ pub struct EtcdReport {
 }
 
 /// Returns whether an import from etcd copies `content`.
-pub fn coverage(content: Content) -> Coverage {
+pub fn coverage(content: Content) -> ToolSupport {
     match content {
         Content::VersionedKeys | Content::Leases | Content::Users | Content::Roles => {
-            Coverage::Included
+            ToolSupport::Included
         }
         // etcd's API exposes no data type of Redis, even if the source is a Quorate cluster.
         Content::Keys(_)
@@ -78,7 +78,7 @@ pub fn coverage(content: Content) -> Coverage {
         | Content::NodeSettings
         | Content::Members
         | Content::MemberPolicy
-        | Content::ShardLayout => Coverage::Omitted,
+        | Content::ShardLayout => ToolSupport::Omitted,
     }
 }
 
@@ -182,7 +182,7 @@ impl EtcdImport<'_> {
                     return Err(StepError::Failed(format!(
                         "key {} is too large: the limit is {KEY_BYTES_MAX} bytes for a key and \
                          {VALUE_BYTES_MAX} bytes for a value. Delete the key in etcd and retry",
-                        Quoted(&kv.key)
+                        QuotedName(&kv.key)
                     )));
                 }
                 bytes += size(&kv);

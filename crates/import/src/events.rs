@@ -11,7 +11,7 @@ use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded, items, text};
 use quorate_resp::Value;
 
-use super::board::{ImportState, Shard, locked};
+use super::board::{ImportState, SourceShard, locked};
 
 /// The memory limit of a set of key names, and the overhead of each name in bytes.
 const NAMES_BYTES_MAX: usize = 1024 * 1024 * 1024;
@@ -69,7 +69,7 @@ impl KeyEventTracker {
     /// enabled.
     pub(crate) fn subscribe(
         server: &Endpoint,
-        shard: &Arc<Shard>,
+        shard: &Arc<SourceShard>,
         import_state: &Arc<ImportState>,
         notes: &mut Vec<String>,
     ) -> Outcome<Arc<Self>> {
@@ -109,7 +109,7 @@ impl KeyEventTracker {
         Ok(events)
     }
 
-    fn listen(&self, connection: &mut Connection, shard: &Shard) -> Outcome<()> {
+    fn listen(&self, connection: &mut Connection, shard: &SourceShard) -> Outcome<()> {
         let (mut pinged_at, mut is_answered) = (Instant::now(), true);
         loop {
             while let Some(message) = connection.arrived()? {
@@ -133,7 +133,7 @@ impl KeyEventTracker {
         }
     }
 
-    fn add(&self, key: (u64, &[u8]), shard: &Shard) -> Outcome<()> {
+    fn add(&self, key: (u64, &[u8]), shard: &SourceShard) -> Outcome<()> {
         let mut changed = locked(&self.changed);
         shard.receive(1);
         let why = || StepError::Spoiled("keys change faster than they can be copied".to_owned());
@@ -150,14 +150,14 @@ impl KeyEventTracker {
     }
 
     /// Counts all streams as changed.
-    pub(crate) fn change_streams(&self, shard: &Shard) {
+    pub(crate) fn change_streams(&self, shard: &SourceShard) {
         let mut changed = locked(&self.changed);
         changed.0.extend(std::mem::take(&mut *locked(&self.streams)).0);
         shard.receive(1);
     }
 
     /// The keys that have changed since the last call, and the number of events so far.
-    pub(crate) fn take(&self, shard: &Shard) -> (Keys, u64) {
+    pub(crate) fn take(&self, shard: &SourceShard) -> (Keys, u64) {
         let mut changed = locked(&self.changed);
         (std::mem::take(&mut *changed).0, shard.received.load(SeqCst))
     }

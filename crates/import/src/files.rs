@@ -14,9 +14,9 @@ use quorate_client::redis::transfer::MARK_BYTES;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::blocks::BlockBuilder;
-use super::board::{ImportState, Shard};
-use super::commands::{self, CommandAction, CommandReader, Origin, ReadError};
-use super::compare::{Comparison, TouchedKeys};
+use super::board::{ImportState, SourceShard};
+use super::commands::{self, CommandAction, CommandReader, ReadError, SourceKind};
+use super::compare::{KeyComparer, TouchedKeys};
 use super::manifest;
 use super::mapping::KeyFilter;
 use super::record::{Position, ProgressRecord};
@@ -190,7 +190,7 @@ pub(crate) struct FileSource<'a> {
     import_state: &'a ImportState,
     selection: &'a KeyFilter,
     routes: Arc<Routes>,
-    shards: [Arc<Shard>; 1],
+    shards: [Arc<SourceShard>; 1],
     parts: Vec<InputFile>,
     fingerprint: u64,
     /// The length of the snapshot at the start of the first part; 0 if there is none.
@@ -216,7 +216,7 @@ impl<'a> FileSource<'a> {
                 hash.update(&part.bytes(at, FINGERPRINT_BYTES)?);
             }
         }
-        let (shards, fingerprint) = ([Shard::new("")], hash.digest());
+        let (shards, fingerprint) = ([SourceShard::new("")], hash.digest());
         Ok(Self {
             import_state,
             selection,
@@ -293,7 +293,7 @@ impl<'a> FileSource<'a> {
                 }
                 Err(error) => return Err(error.at(offset)),
             };
-            let meaning = commands::meaning(&command, db, Origin::Whole, self.selection);
+            let meaning = commands::meaning(&command, db, SourceKind::Whole, self.selection);
             match meaning.and_then(|meaning| self.routable((db, command.args), meaning)) {
                 Ok(CommandAction::Select(selected)) => db = selected,
                 Ok(CommandAction::Multi) => {
@@ -329,7 +329,7 @@ impl Source for FileSource<'_> {
         format!("files with the fingerprint {:016x}", self.fingerprint)
     }
 
-    fn shards(&self) -> &[Arc<Shard>] {
+    fn shards(&self) -> &[Arc<SourceShard>] {
         &self.shards
     }
 
@@ -405,7 +405,7 @@ impl Source for FileSource<'_> {
                 let at = commands.offset - start;
                 let command = commands.next().map_err(|error| within(error.at(at)))?;
                 let Some(command) = command else { break };
-                commands::replay(&command, &mut db, (Origin::Whole, self.selection), blocks)
+                commands::replay(&command, &mut db, (SourceKind::Whole, self.selection), blocks)
                     .map_err(within)?;
             }
             start += part.end;
@@ -413,7 +413,7 @@ impl Source for FileSource<'_> {
         Ok(())
     }
 
-    fn compare(&self, source_stats: &SourceStats, comparison: &mut Comparison) -> Outcome<()> {
+    fn compare(&self, source_stats: &SourceStats, comparison: &mut KeyComparer) -> Outcome<()> {
         self.import_state.begin("compared", Unit::Bytes, self.snapshot_bytes);
         if let Some(touched) = &self.touched {
             comparison.notes.push(

@@ -3,7 +3,7 @@
 
 use std::io::BufReader;
 
-use super::commands::{self, CommandReader, Origin};
+use super::commands::{self, CommandReader, SourceKind};
 use super::manifest;
 use super::mapping::{KeyFilter, Mapping};
 
@@ -20,7 +20,7 @@ fn read(file: &[u8], from: u64, buffer_bytes: usize) -> (Vec<(u64, String)>, Str
             Ok(Some(command)) => command,
             end => return (all, format!("{:?}", end.err())),
         };
-        let meanings = [Origin::Whole, Origin::Shard { is_first: false }].map(|origin| {
+        let meanings = [SourceKind::Whole, SourceKind::Shard { is_first: false }].map(|origin| {
             selections.each_ref().map(|it| commands::meaning(&command, 0, origin, it))
         });
         let name = commands::describe(0, command.args);

@@ -12,9 +12,9 @@ use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::say;
 
 use super::blocks::BlockBuilder;
-use super::board::{ImportState, Shard, locked};
+use super::board::{ImportState, SourceShard, locked};
 use super::chains::{Checkpoint, Checkpoints};
-use super::compare::Comparison;
+use super::compare::KeyComparer;
 use super::differences;
 use super::files::{self, FileSource};
 use super::lag;
@@ -30,8 +30,8 @@ use super::sink::{self, WAY_OUT};
 use super::source::Source;
 use super::spool;
 use super::survey::SourceStats;
-use super::target::{SPLIT_MEANWHILE, Status, Target};
-use super::users::Users;
+use super::target::{SPLIT_MEANWHILE, StoredStatus, TargetClient};
+use super::users::UserPlan;
 use super::writer::Writer;
 
 /// The maximum number of blocks queued for a writer.
@@ -58,10 +58,10 @@ fn spool_of(options: &Options, run: u64) -> PathBuf {
 
 /// Runs the import or, with `--check`, only the inspection.
 pub(crate) fn run(options: &Options, import_state: &Arc<ImportState>) -> Outcome<Report> {
-    let mut target = Target::open(&options.cluster, &options.addrs)?;
-    let (mut report, mut users) = (Report::default(), Users::default());
+    let mut target = TargetClient::open(&options.cluster, &options.addrs)?;
+    let (mut report, mut users) = (Report::default(), UserPlan::default());
     if let Some(chosen) = &options.users {
-        users = Users::plan((options, chosen), &mut target, &mut report.source_stats)?;
+        users = UserPlan::plan((options, chosen), &mut target, &mut report.source_stats)?;
         (report.users, report.is_without_keys) = (Some(users.count), chosen.are_alone);
         if report.has_problems() && !options.checks {
             let problems = report.source_stats.problems.lines();
@@ -113,7 +113,7 @@ fn open<'a>(
 fn keys(
     options: &Options,
     import_state: &Arc<ImportState>,
-    (target, users): (&mut Target, &Users),
+    (target, users): (&mut TargetClient, &UserPlan),
     report: &mut Report,
 ) -> Outcome<()> {
     target.find_routes()?;
@@ -171,7 +171,7 @@ fn keys(
     let (checkpoints, notes) = copy(options, import_state, &*source, target, checkpoints)?;
     report.skipped = report.skipped.max(selection.count.load(SeqCst));
 
-    let mut comparison = Comparison::new(target.another(), selection, options.compared_max);
+    let mut comparison = KeyComparer::new(target.another(), selection, options.compared_max);
     source.compare(source_stats, &mut comparison)?;
     let compared = comparison.finish(&mut source_stats.notes)?;
     let keys = target.sizes(&selection.mapping, None)?.values().sum();
@@ -191,8 +191,8 @@ fn keys(
 /// Takes over the root's chain of the unfinished import `run`.
 fn take_over(
     (options, import_state): (&Options, &ImportState),
-    target: &mut Target,
-    (run, status): (u64, &Status),
+    target: &mut TargetClient,
+    (run, status): (u64, &StoredStatus),
     source: &dyn Source,
 ) -> Outcome<Checkpoint> {
     say("resuming the unfinished import");
@@ -223,7 +223,7 @@ fn refuse(options: &Options, source_stats: &mut SourceStats, why: Option<String>
 /// Prepares a new import, and checks the cluster's existing keys and function libraries.
 fn prepare(
     options: &Options,
-    (target, status, is_shared): (&mut Target, &Status, bool),
+    (target, status, is_shared): (&mut TargetClient, &StoredStatus, bool),
     (source, record): (&mut dyn Source, &ProgressRecord),
     source_stats: &mut SourceStats,
 ) -> Outcome<()> {
@@ -256,7 +256,7 @@ fn prepare(
 /// Warns if the data may not fit in the cluster's memory, and returns the free memory. The size is
 /// an estimate, so only `--check` counts this as a problem.
 fn judge_memory(
-    target: &mut Target,
+    target: &mut TargetClient,
     source_stats: &mut SourceStats,
     options: &Options,
     is_resumed: bool,
@@ -284,8 +284,8 @@ fn judge_memory(
 /// Ends the unfinished import if there is one, and stores the first step of this one.
 fn begin(
     (options, import_state): (&Options, &ImportState),
-    target: &mut Target,
-    status: &Status,
+    target: &mut TargetClient,
+    status: &StoredStatus,
     record: ProgressRecord,
     holds_expiry: bool,
 ) -> Outcome<Checkpoints> {
@@ -299,7 +299,7 @@ fn begin(
 }
 
 /// Ends an import that is complete.
-fn finish(target: &mut Target, mut checkpoints: Checkpoints) -> Outcome<()> {
+fn finish(target: &mut TargetClient, mut checkpoints: Checkpoints) -> Outcome<()> {
     let routes = target.routes();
     target.retry(super::target::routes)?.check_layout(&checkpoints.at(routes.root()).record)?;
     if routes.has_shards() {
@@ -315,7 +315,7 @@ fn finish(target: &mut Target, mut checkpoints: Checkpoints) -> Outcome<()> {
 }
 
 /// Ends the import `old`. Unless it was a merge, removes exactly the keys in its destination.
-fn discard(target: &mut Target, old: &ProgressRecord) -> Outcome<()> {
+fn discard(target: &mut TargetClient, old: &ProgressRecord) -> Outcome<()> {
     let (routes, mapping) = (target.routes(), &old.mapping);
     // Mark the old import first, so that it can't be resumed with some of its keys removed.
     let why = || "an earlier --restart began to remove the imported keys".to_owned();
@@ -357,14 +357,14 @@ fn copy(
     options: &Options,
     import_state: &Arc<ImportState>,
     source: &dyn Source,
-    target: &Target,
+    target: &TargetClient,
     mut checkpoints: Checkpoints,
 ) -> Outcome<(Checkpoints, Vec<String>)> {
     let (shards, routes) = (source.shards(), target.routes());
     let (senders, queues): (Vec<_>, Vec<_>) =
         checkpoints.0.iter().map(|_| sync_channel(QUEUED_MAX)).unzip();
     std::thread::scope(|scope| {
-        let start = |(at, shard): (usize, &Arc<Shard>)| {
+        let start = |(at, shard): (usize, &Arc<SourceShard>)| {
             let mut position = |route: &Route| {
                 route.position_in(&checkpoints.at(route).record, &shard.name).unwrap_or_default().1
             };
@@ -428,7 +428,7 @@ fn way_on(options: &Options, halt: &StepError) -> String {
 
 /// Moves `record` back before a command that the cluster has rejected, and ends the replay.
 /// All `shards` move back, because the replies to their later blocks were never read.
-fn rewind(record: &mut ProgressRecord, shards: &[Arc<Shard>]) {
+fn rewind(record: &mut ProgressRecord, shards: &[Arc<SourceShard>]) {
     for shard in shards.iter().filter(|shard| shard.can_rewind.load(SeqCst)) {
         if let Some((_, position)) = record.shards.get_mut(&shard.name) {
             *position = locked(&shard.confirmed).without_replay();
@@ -444,7 +444,7 @@ pub(crate) fn give_up(options: &Options, import_state: &ImportState, halt: &Step
         spool::remove(import_state);
         return lines.join("\n");
     };
-    let mut target = Target::open(&options.cluster, &options.addrs);
+    let mut target = TargetClient::open(&options.cluster, &options.addrs);
     let routes = locked(&import_state.routes).clone();
     if target.as_mut().ok().zip(routes).is_some_and(|(it, routes)| it.has_other_routes(&routes)) {
         lines.insert(0, SPLIT_MEANWHILE.to_owned());
@@ -463,8 +463,9 @@ pub(crate) fn give_up(options: &Options, import_state: &ImportState, halt: &Step
             true => record.spoiled = Some(why.chars().take(REASON_CHARS_MAX).collect()),
             false => rewind(record, &followed),
         };
-        let store =
-            |target: &mut Target| Checkpoint::take_over(target, &Route::default(), run, change);
+        let store = |target: &mut TargetClient| {
+            Checkpoint::take_over(target, &Route::default(), run, change)
+        };
         if let Err(error) = target.as_mut().map_err(|halt| halt.clone()).and_then(store) {
             lines.push(format!(
                 "The failure could not be recorded in the cluster ({error}). Do not resume this \

@@ -14,17 +14,17 @@ use quorate_resp::Value;
 
 use crate::options::Options;
 use crate::survey::SourceStats;
-use crate::target::Target;
+use crate::target::TargetClient;
 
 /// How many entries one XRANGE reads.
 const PAGE_ENTRIES: &[u8] = b"256";
 
 /// A stream ID: milliseconds and a sequence number.
-type Id = (u64, u64);
+type StreamId = (u64, u64);
 
-struct Group {
+struct ConsumerGroup {
     name: Vec<u8>,
-    last_delivered: Id,
+    last_delivered: StreamId,
     entries_read: Option<i64>,
     /// The lag that the cluster reports, if it knows one.
     lag: Option<i64>,
@@ -33,7 +33,7 @@ struct Group {
 }
 
 /// Corrects the groups of a finished import, and adds the result to the notes of `source_stats`.
-pub(crate) fn repair(options: &Options, target: &mut Target, source_stats: &mut SourceStats) {
+pub(crate) fn repair(options: &Options, target: &mut TargetClient, source_stats: &mut SourceStats) {
     let may_have_streams =
         options.scans || source_stats.commands > 0 || source_stats.kinds.contains_key("stream");
     // A cut-over copies the groups from the primary. After a merge, other streams may have active
@@ -116,7 +116,11 @@ fn repair_stream(connection: &mut Connection, key: &[u8], was_replayed: bool) ->
 }
 
 /// Counts for all groups in one pass, which starts at the group that is furthest behind.
-fn count_unread(connection: &mut Connection, key: &[u8], groups: &mut [Group]) -> Outcome<()> {
+fn count_unread(
+    connection: &mut Connection,
+    key: &[u8],
+    groups: &mut [ConsumerGroup],
+) -> Outcome<()> {
     let mut position = groups.iter().map(|group| group.last_delivered).min();
     // XRANGE rejects a range that starts after the highest possible ID.
     while let Some(after) = position.filter(|id| *id != (u64::MAX, u64::MAX)) {
@@ -145,9 +149,9 @@ fn call(connection: &mut Connection, words: &[&[u8]]) -> Outcome<Value> {
     }
 }
 
-fn parse_group(info: &Value) -> Option<Group> {
+fn parse_group(info: &Value) -> Option<ConsumerGroup> {
     let Value::Bulk(name) = field(info, "name") else { return None };
-    Some(Group {
+    Some(ConsumerGroup {
         name: name.to_vec(),
         last_delivered: parse_id(field(info, "last-delivered-id"))?,
         entries_read: integer(field(info, "entries-read")),
@@ -160,12 +164,12 @@ fn integer(value: &Value) -> Option<i64> {
     if let Value::Int(number) = value { Some(*number) } else { None }
 }
 
-fn parse_id(value: &Value) -> Option<Id> {
+fn parse_id(value: &Value) -> Option<StreamId> {
     let id = text(value)?;
     let (ms, sequence) = id.split_once('-')?;
     ms.parse().ok().zip(sequence.parse().ok())
 }
 
-fn format_id((ms, sequence): Id) -> String {
+fn format_id((ms, sequence): StreamId) -> String {
     format!("{ms}-{sequence}")
 }

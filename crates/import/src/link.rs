@@ -15,7 +15,7 @@ use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encod
 use quorate_client::redis::transfer::{Transfer, skip_newlines};
 use quorate_resp::Value;
 
-use super::board::{ImportState, Retries, Shard, locked};
+use super::board::{ImportState, Retries, SourceShard, locked};
 use super::spool::{Spool, unwritable};
 
 const ACK_EVERY: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub(crate) struct ReplicationLink {
     /// to continue the stream.
     pub(crate) servers: Vec<Endpoint>,
     pub(crate) psync: String,
-    pub(crate) shard: Arc<Shard>,
+    pub(crate) shard: Arc<SourceShard>,
     pub(crate) spool: Arc<Spool>,
 }
 

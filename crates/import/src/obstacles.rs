@@ -7,7 +7,7 @@ use quorate_client::halt::Outcome;
 use super::mapping::{KeyFilter, Mapping};
 use super::options::Options;
 use super::record::ProgressRecord;
-use super::target::{Status, Target};
+use super::target::{StoredStatus, TargetClient};
 
 pub(crate) const RESTART: &str = "pass --restart to remove the imported keys and start over";
 pub(crate) const NO_REPLAY: &str = "can't replay the commands of an append-only file alongside \
@@ -15,19 +15,23 @@ pub(crate) const NO_REPLAY: &str = "can't replay the commands of an append-only 
                                     import from the running server";
 
 /// Counts the keys in the destination of `mapping` that a `--restart` would not remove.
-fn other_keys(target: &mut Target, status: &Status, mapping: &Mapping) -> Outcome<u64> {
+fn other_keys(target: &mut TargetClient, status: &StoredStatus, mapping: &Mapping) -> Outcome<u64> {
     let removed = status.record.as_ref().filter(|old| !old.merges).map(|old| &old.mapping);
     Ok(target.sizes(mapping, removed)?.values().sum())
 }
 
 /// True if the cluster may have keys from outside this import, so that expiry can't be suspended.
-pub(crate) fn is_shared(options: &Options, target: &mut Target, status: &Status) -> Outcome<bool> {
+pub(crate) fn is_shared(
+    options: &Options,
+    target: &mut TargetClient,
+    status: &StoredStatus,
+) -> Outcome<bool> {
     Ok(options.selection.merges || other_keys(target, status, &Mapping::default())? > 0)
 }
 
 /// Returns an obstacle if the cluster could evict an imported key. A large collection is written in
 /// several steps, so an eviction between two steps would leave only a part of the collection.
-fn eviction(selection: &KeyFilter, target: &mut Target) -> Outcome<Option<String>> {
+fn eviction(selection: &KeyFilter, target: &mut TargetClient) -> Outcome<Option<String>> {
     let memory = target.info("memory")?;
     let Some(policy) = memory.get("maxmemory_policy").filter(|it| *it != "noeviction") else {
         return Ok(None);
@@ -53,8 +57,8 @@ fn eviction(selection: &KeyFilter, target: &mut Target) -> Outcome<Option<String
 /// Returns an obstacle if the eviction settings or an unfinished import prevent this import.
 pub(crate) fn in_cluster(
     options: &Options,
-    target: &mut Target,
-    status: &Status,
+    target: &mut TargetClient,
+    status: &StoredStatus,
     identity: &str,
 ) -> Outcome<Option<String>> {
     if let Some(why) = eviction(&options.selection, target)? {
@@ -90,8 +94,8 @@ pub(crate) fn in_cluster(
 /// Returns an obstacle if the import's destination already contains keys.
 pub(crate) fn in_place(
     options: &Options,
-    target: &mut Target,
-    status: &Status,
+    target: &mut TargetClient,
+    status: &StoredStatus,
 ) -> Outcome<Option<String>> {
     let mapping = &options.selection.mapping;
     let keys = if options.selection.merges { 0 } else { other_keys(target, status, mapping)? };

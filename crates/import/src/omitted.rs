@@ -2,7 +2,7 @@
 //! source that the import omits.
 
 use quorate_api::Kind;
-use quorate_client::content::{self, Content, Coverage};
+use quorate_client::content::{self, Content, ToolSupport};
 use quorate_client::halt::Outcome;
 use quorate_client::redis::connection::{Connection, items, text};
 
@@ -10,20 +10,20 @@ use super::options::Options;
 use super::search_indexes;
 
 /// Asks the source for one kind of content, and returns notes if the source has such content.
-type Probe = fn(&mut Connection) -> Outcome<Vec<String>>;
+type ContentProbe = fn(&mut Connection) -> Outcome<Vec<String>>;
 
-enum Handling {
+enum ContentPolicy {
     Copied,
     /// The content is copied with `--users`, and reported otherwise.
-    CopiedWithUsers(Probe),
-    Reported(Probe),
+    CopiedWithUsers(ContentProbe),
+    Reported(ContentProbe),
     /// The content is reported if it differs from the cluster's; see [`crate::settings`].
     ReportedIfDifferent,
     /// Only a source that is a Quorate cluster has the content. One note names all such content.
     ReportedForQuorate,
 }
 
-fn handling(content: Content) -> Handling {
+fn handling(content: Content) -> ContentPolicy {
     match content {
         Content::Keys(
             Kind::String
@@ -34,11 +34,11 @@ fn handling(content: Content) -> Handling {
             | Kind::Stream
             | Kind::Json,
         )
-        | Content::Functions => Handling::Copied,
-        Content::Users => Handling::CopiedWithUsers(users),
-        Content::SearchIndexes => Handling::Reported(indexes),
-        Content::Scripts => Handling::Reported(scripts),
-        Content::ReplicatedSettings => Handling::ReportedIfDifferent,
+        | Content::Functions => ContentPolicy::Copied,
+        Content::Users => ContentPolicy::CopiedWithUsers(users),
+        Content::SearchIndexes => ContentPolicy::Reported(indexes),
+        Content::Scripts => ContentPolicy::Reported(scripts),
+        Content::ReplicatedSettings => ContentPolicy::ReportedIfDifferent,
         Content::VersionedKeys
         | Content::Leases
         | Content::Roles
@@ -47,18 +47,18 @@ fn handling(content: Content) -> Handling {
         | Content::NodeSettings
         | Content::Members
         | Content::MemberPolicy
-        | Content::ShardLayout => Handling::ReportedForQuorate,
+        | Content::ShardLayout => ContentPolicy::ReportedForQuorate,
     }
 }
 
 /// Returns whether an import from a server that uses the Redis protocol copies `content`.
-pub fn coverage(content: Content) -> Coverage {
+pub fn coverage(content: Content) -> ToolSupport {
     match handling(content) {
-        Handling::Copied => Coverage::Included,
-        Handling::CopiedWithUsers(_) => Coverage::WithFlag("--users"),
-        Handling::Reported(_) | Handling::ReportedIfDifferent | Handling::ReportedForQuorate => {
-            Coverage::Omitted
-        }
+        ContentPolicy::Copied => ToolSupport::Included,
+        ContentPolicy::CopiedWithUsers(_) => ToolSupport::WithFlag("--users"),
+        ContentPolicy::Reported(_)
+        | ContentPolicy::ReportedIfDifferent
+        | ContentPolicy::ReportedForQuorate => ToolSupport::Omitted,
     }
 }
 
@@ -67,16 +67,18 @@ pub(crate) fn notes(source: &mut Connection, options: &Options) -> Outcome<Vec<S
     let mut notes = Vec::new();
     for content in Content::all() {
         match handling(content) {
-            Handling::CopiedWithUsers(_) if options.users.is_some() => {}
-            Handling::CopiedWithUsers(probe) | Handling::Reported(probe) => {
+            ContentPolicy::CopiedWithUsers(_) if options.users.is_some() => {}
+            ContentPolicy::CopiedWithUsers(probe) | ContentPolicy::Reported(probe) => {
                 notes.extend(probe(source)?);
             }
-            Handling::Copied | Handling::ReportedIfDifferent | Handling::ReportedForQuorate => {}
+            ContentPolicy::Copied
+            | ContentPolicy::ReportedIfDifferent
+            | ContentPolicy::ReportedForQuorate => {}
         }
     }
     if source.info("server")?.get("quorate_version").is_some() {
         let names =
-            content::alternatives(|it| matches!(handling(it), Handling::ReportedForQuorate));
+            content::alternatives(|it| matches!(handling(it), ContentPolicy::ReportedForQuorate));
         notes.push(format!(
             "the source is a Quorate cluster, and an import does not copy {names}; to copy a whole \
              cluster, use `quorate backup create` and `quorate backup restore`"

@@ -14,7 +14,7 @@ use quorate_resp::Value;
 use rustix::termios;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::board::{ImportState, Shard, locked};
+use super::board::{ImportState, SourceShard, locked};
 use super::options::Options;
 use super::servers::{has_sentinels, primary_of_any, replicas_in};
 
@@ -52,14 +52,14 @@ pub(crate) fn until(is_so: impl Fn() -> bool) {
 }
 
 /// Waits until the cluster has applied everything received so far.
-pub(crate) fn catch_up(shards: &[Arc<Shard>]) {
+pub(crate) fn catch_up(shards: &[Arc<SourceShard>]) {
     let marks: Vec<_> = shards.iter().map(|shard| shard.received.load(SeqCst)).collect();
     until(|| shards.iter().zip(&marks).all(|(shard, mark)| shard.has_reached(*mark)));
 }
 
 /// Waits until the cluster has applied a paused shard's last write. Fails if progress stalls,
 /// because the source's clients are blocked meanwhile.
-pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
+pub(crate) fn await_offset(shard: &SourceShard, offset: u64) -> Outcome<()> {
     while !shard.has_reached(offset) {
         let (applied, since) = (shard.applied.load(SeqCst), Instant::now());
         until(|| shard.has_reached(offset.min(applied + 1)) || since.elapsed() > STALL_MAX);
@@ -76,7 +76,7 @@ pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
 pub(crate) fn await_cut_over(
     options: &Options,
     import_state: &Arc<ImportState>,
-    shards: &[Arc<Shard>],
+    shards: &[Arc<SourceShard>],
 ) {
     // The second call covers the changes that arrived during the first.
     catch_up(shards);

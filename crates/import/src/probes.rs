@@ -7,7 +7,9 @@
 use std::collections::BTreeMap;
 
 use quorate_client::redis::connection::{field, items};
-use quorate_rdb::{Field, Group, Id, Key, Kind, PendingEntry, Piece, StreamMeta, document};
+use quorate_rdb::{
+    Field, Group, Id, KeyMeta, Kind, PendingEntry, StreamMeta, ValuePiece, document,
+};
 use quorate_resp::Value;
 
 use super::sketch;
@@ -52,7 +54,7 @@ struct GroupSummary {
 
 /// Makes the probes of one key.
 pub(crate) struct CheckBuilder<'a> {
-    key: &'a Key,
+    key: &'a KeyMeta,
     /// Hash fields that expire before this time may be missing from the source or the cluster.
     settled_ms: u64,
     length: u64,
@@ -142,7 +144,7 @@ fn by_name(reply: Value, fields: &[&str]) -> Value {
 }
 
 impl<'a> CheckBuilder<'a> {
-    pub(crate) fn new(key: &'a Key, settled_ms: u64) -> Self {
+    pub(crate) fn new(key: &'a KeyMeta, settled_ms: u64) -> Self {
         let (groups, out) = Default::default();
         let (length, expired, first_field_deadline_ms, last_field_deadline_ms) = Default::default();
         Self {
@@ -185,34 +187,34 @@ impl<'a> CheckBuilder<'a> {
     }
 
     /// The probes for the next piece.
-    pub(crate) fn of(&mut self, piece: Piece) -> Vec<ReadCheck> {
+    pub(crate) fn of(&mut self, piece: ValuePiece) -> Vec<ReadCheck> {
         let (from, count) = (self.length, piece.elements());
-        if !matches!(piece, Piece::Group(_)) {
+        if !matches!(piece, ValuePiece::Group(_)) {
             self.length += count as u64;
         }
         match piece {
-            Piece::String(value) => {
+            ValuePiece::String(value) => {
                 self.add(&["GET"], Vec::new(), "value", string(bulk(value))).shape = string;
             }
-            Piece::Json(json) => {
+            ValuePiece::Json(json) => {
                 let expected = sorted_members(bulk(document::text(&json)));
                 self.add(&["JSON.GET"], Vec::new(), "document", expected).shape = sorted_members;
             }
-            Piece::List(elements) => {
+            ValuePiece::List(elements) => {
                 let range = vec![word(from), word(self.length.saturating_sub(1))];
                 self.add(&["LRANGE"], range, "elements", array(elements, bulk));
             }
-            Piece::Set(members) => {
+            ValuePiece::Set(members) => {
                 let all = array(0..count, |_| Value::Int(1));
                 self.add(&["SMISMEMBER"], members, "member", all).named = count;
             }
-            Piece::Zset(members) => {
+            ValuePiece::Zset(members) => {
                 let (names, expected): (Vec<_>, Vec<_>) = members.into_iter().unzip();
                 let probe = self.add(&["ZMSCORE"], names, "member", array(expected, Value::Double));
                 (probe.shape, probe.named) = (scores, count);
             }
-            Piece::Hash(fields) => self.fields(fields),
-            Piece::Entries(entries) => {
+            ValuePiece::Hash(fields) => self.fields(fields),
+            ValuePiece::Entries(entries) => {
                 let ends = [entries.first(), entries.last()].into_iter().flatten();
                 let range = ends.map(|entry| word(entry.id)).collect();
                 let expected = array(entries, |entry| {
@@ -220,14 +222,14 @@ impl<'a> CheckBuilder<'a> {
                 });
                 self.add(&["XRANGE"], range, "entries", expected);
             }
-            Piece::Counters(StreamMeta { last, deleted, added }) => {
+            ValuePiece::Counters(StreamMeta { last, deleted, added }) => {
                 let expected =
                     Value::Array(vec![bulk(word(last)), bulk(word(deleted)), int(added)]);
                 let what = "last ID, highest deleted ID or count of added entries";
                 self.add(&["XINFO", "STREAM"], Vec::new(), what, expected).shape = counters;
             }
-            Piece::Group(group) => self.group(group),
-            Piece::Producers(_) => {}
+            ValuePiece::Group(group) => self.group(group),
+            ValuePiece::Producers(_) => {}
         }
         std::mem::take(&mut self.out)
     }

@@ -98,7 +98,8 @@ pub(crate) struct ProgressRecord {
     pub(crate) layout: u64,
     /// The reason why the import can't be resumed, if any.
     pub(crate) spoiled: Option<String>,
-    /// The [`super::board::Shard::id`] and position of each source shard, by the shard's name.
+    /// The [`super::board::SourceShard::id`] and position of each source shard, by the shard's
+    /// name.
     pub(crate) shards: BTreeMap<String, (String, Position)>,
 }
 

@@ -13,10 +13,10 @@ use quorate_client::redis::connection::{Connection, Endpoint};
 
 use super::again::{self, InexactKeys};
 use super::blocks::BlockBuilder;
-use super::board::{ImportState, Shard, locked};
+use super::board::{ImportState, SourceShard, locked};
 use super::changed::ChangedKeys;
-use super::commands::{self, Command, CommandReader, Origin};
-use super::compare::Comparison;
+use super::commands::{self, Command, CommandReader, SourceKind};
+use super::compare::KeyComparer;
 use super::dumps::DumpFetcher;
 use super::files::{InputFile, failed};
 use super::link::ReplicationLink;
@@ -25,12 +25,12 @@ use super::pause::{self, Pause};
 use super::record::{Position, ProgressRecord};
 use super::rewrite;
 use super::routes::Routes;
-use super::servers::{Servers, primary_of_any};
+use super::servers::{SourceTopology, primary_of_any};
 use super::sink::{self, Sink};
 use super::source::Source;
 use super::spool::Spool;
 use super::survey::SourceStats;
-use super::target::Target;
+use super::target::TargetClient;
 use super::unverified::UnverifiedKeys;
 use super::verifier::Verifier;
 
@@ -44,8 +44,8 @@ pub(crate) struct ReplicaSource<'a> {
     copies_again: bool,
     /// Some shard began by replaying commands, and has switched to copying keys again.
     has_stopped_replay: AtomicBool,
-    servers: Servers,
-    shards: Vec<Arc<Shard>>,
+    servers: SourceTopology,
+    shards: Vec<Arc<SourceShard>>,
     spools: Vec<Arc<Spool>>,
     /// Each shard's snapshot and its replication offset, until the snapshot is no longer needed.
     snapshots: Vec<Mutex<Option<(u64, InputFile)>>>,
@@ -64,13 +64,14 @@ impl<'a> ReplicaSource<'a> {
         spool_dir: &Path,
         (routes, is_shared): (&Routes, bool),
     ) -> Outcome<Self> {
-        let servers = Servers::discover(server)?;
+        let servers = SourceTopology::discover(server)?;
         // Only Redis Cluster keeps the keys of each command in one slot. A prefix changes slots.
         let keeps_slots = servers.is_cluster && options.selection.mapping.prefix.is_empty();
         // Even the keys of one slot can belong to different namespaces.
         let keeps_routes = keeps_slots && !routes.has_namespaces();
         let copies_again = is_shared || (routes.has_shards() && !keeps_routes);
-        let shards: Vec<_> = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();
+        let shards: Vec<_> =
+            servers.shards.iter().map(|(name, _)| SourceShard::new(name)).collect();
         let spool = |at: usize| Spool::open(spool_dir.join(at.to_string())).map(Arc::new);
         Ok(Self {
             options,
@@ -181,7 +182,7 @@ impl<'a> ReplicaSource<'a> {
     }
 
     /// Compares as many keys as possible while the source still accepts writes.
-    fn compare_before_pause(&self, target: &Target) -> Outcome<()> {
+    fn compare_before_pause(&self, target: &TargetClient) -> Outcome<()> {
         say("comparing the keys while the source still accepts writes");
         let primary = |(_, servers): &(String, Vec<Endpoint>)| Ok(primary_of_any(servers)?.0);
         let primaries = self.servers.shards.iter().map(primary).collect::<Outcome<Vec<_>>>()?;
@@ -203,7 +204,7 @@ impl<'a> ReplicaSource<'a> {
     fn try_replay(
         &self,
         command: &Command<'_>,
-        (db, origin): (&mut u64, Origin),
+        (db, origin): (&mut u64, SourceKind),
         blocks: &mut BlockBuilder,
     ) -> Outcome<Option<String>> {
         let (args, selection) = (command.args, &self.options.selection);
@@ -235,8 +236,11 @@ impl<'a> ReplicaSource<'a> {
         };
         let ReplicationLink { spool, shard, .. } = self.link(at)?;
         let is_first = at == 0;
-        let origin =
-            if self.servers.is_cluster { Origin::Shard { is_first } } else { Origin::Whole };
+        let origin = if self.servers.is_cluster {
+            SourceKind::Shard { is_first }
+        } else {
+            SourceKind::Whole
+        };
         let input = BufReader::with_capacity(BUFFER_BYTES, spool.reader(offset));
         let mut commands = CommandReader::new(input, offset);
         blocks.reach(from);
@@ -318,11 +322,11 @@ impl Source for ReplicaSource<'_> {
         }
     }
 
-    fn shards(&self) -> &[Arc<Shard>] {
+    fn shards(&self) -> &[Arc<SourceShard>] {
         &self.shards
     }
 
-    fn servers(&self) -> Option<&Servers> {
+    fn servers(&self) -> Option<&SourceTopology> {
         Some(&self.servers)
     }
 
@@ -362,7 +366,7 @@ impl Source for ReplicaSource<'_> {
         self.follow(at, reached, blocks).map_err(|halt| halt.within(self.name(at)))
     }
 
-    fn cut_over(&self, target: &Target) -> Outcome<Vec<String>> {
+    fn cut_over(&self, target: &TargetClient) -> Outcome<Vec<String>> {
         if self.options.compared_max > 0 {
             self.compare_before_pause(target)?;
         }
@@ -388,7 +392,7 @@ impl Source for ReplicaSource<'_> {
         Ok(pause::notes(self.import_state, pauses))
     }
 
-    fn compare(&self, source_stats: &SourceStats, comparison: &mut Comparison) -> Outcome<()> {
+    fn compare(&self, source_stats: &SourceStats, comparison: &mut KeyComparer) -> Outcome<()> {
         if self.follows() {
             if !comparison.wants_keys() {
                 let note = "with --compare 0, nothing is recopied at the cut-over, so the \

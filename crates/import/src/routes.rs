@@ -20,7 +20,7 @@ use quorate_api::{Args, OwnedArgs, Reply, command};
 use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::put_command;
 
-use self::markers::Marker;
+use self::markers::MarkerKeys;
 use super::commands::{self, is};
 use super::record::{Position, ProgressRecord};
 use super::translation::{self, LISTS_OF_KEYS};
@@ -44,7 +44,7 @@ pub(crate) struct Route {
     /// The databases in which the route can have keys.
     pub(crate) databases: Vec<u64>,
     /// In a sharded cluster, the route's marker keys in each of its databases.
-    markers: BTreeMap<u64, Marker>,
+    markers: BTreeMap<u64, MarkerKeys>,
     namespace: NamespaceId,
     /// `None` unless the route's keys are spread.
     slots: Option<RangeInclusive<u16>>,
@@ -169,7 +169,7 @@ impl Routes {
             let scope = self.namespaces.scope_in(namespace, db, || 0).scope;
             if matches!(scope, Scope::Slots { .. }) == slots.is_some()
                 && let Some(marker) =
-                    Marker::find(&self.namespaces, (namespace, db), slots.as_ref())
+                    MarkerKeys::find(&self.namespaces, (namespace, db), slots.as_ref())
             {
                 markers.insert(u64::from(db), marker);
             }

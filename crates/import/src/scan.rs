@@ -13,18 +13,18 @@ use quorate_client::progress::Unit;
 use quorate_client::redis::connection::Endpoint;
 
 use super::blocks::BlockBuilder;
-use super::board::{ImportState, Shard, locked};
-use super::compare::Comparison;
+use super::board::{ImportState, SourceShard, locked};
+use super::compare::KeyComparer;
 use super::dumps::DumpFetcher;
 use super::events::KeyEventTracker;
 use super::options::Options;
 use super::pause::{self, Pause};
 use super::record::{Position, ProgressRecord};
-use super::servers::Servers;
+use super::servers::SourceTopology;
 use super::sink::Sink as _;
 use super::source::Source;
 use super::survey::SourceStats;
-use super::target::Target;
+use super::target::TargetClient;
 use super::verifier::Verifier;
 
 /// The limits of the delay between two rounds of recopying. The delay coalesces writes to a hot
@@ -36,8 +36,8 @@ pub(crate) struct ScanSource<'a> {
     options: &'a Options,
     import_state: &'a Arc<ImportState>,
     addr: String,
-    servers: Servers,
-    shards: Vec<Arc<Shard>>,
+    servers: SourceTopology,
+    shards: Vec<Arc<SourceShard>>,
     /// One keyspace event subscription per source shard. Empty unless `--follow` is set.
     events: Vec<Arc<KeyEventTracker>>,
     is_pausing: AtomicBool,
@@ -50,8 +50,8 @@ impl<'a> ScanSource<'a> {
         options: &'a Options,
         import_state: &'a Arc<ImportState>,
     ) -> Outcome<Self> {
-        let servers = Servers::discover(server)?;
-        let shards = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();
+        let servers = SourceTopology::discover(server)?;
+        let shards = servers.shards.iter().map(|(name, _)| SourceShard::new(name)).collect();
         let (addr, (events, is_pausing, is_cut_over)) = (server.addr.clone(), Default::default());
         Ok(Self { options, import_state, addr, servers, shards, events, is_pausing, is_cut_over })
     }
@@ -79,11 +79,11 @@ impl Source for ScanSource<'_> {
         format!("a scan of {}{} {how}", self.addr, self.servers.layout())
     }
 
-    fn shards(&self) -> &[Arc<Shard>] {
+    fn shards(&self) -> &[Arc<SourceShard>] {
         &self.shards
     }
 
-    fn servers(&self) -> Option<&Servers> {
+    fn servers(&self) -> Option<&SourceTopology> {
         Some(&self.servers)
     }
 
@@ -164,7 +164,7 @@ impl Source for ScanSource<'_> {
     }
 
     /// Compares nothing before the pause, because events do not reveal every write.
-    fn cut_over(&self, _: &Target) -> Outcome<Vec<String>> {
+    fn cut_over(&self, _: &TargetClient) -> Outcome<Vec<String>> {
         self.is_pausing.store(true, SeqCst);
         let mut pauses = Vec::new();
         for server in self.servers.firsts() {
@@ -190,7 +190,7 @@ impl Source for ScanSource<'_> {
         Ok(pause::notes(self.import_state, pauses))
     }
 
-    fn compare(&self, _: &SourceStats, comparison: &mut Comparison) -> Outcome<()> {
+    fn compare(&self, _: &SourceStats, comparison: &mut KeyComparer) -> Outcome<()> {
         self.servers.check_slots()?;
         let servers: Vec<_> = self.servers.firsts().cloned().collect();
         Verifier::open((self, &servers), self.options, self.import_state)?

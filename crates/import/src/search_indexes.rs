@@ -1,9 +1,9 @@
 //! Reports the search indexes of a running source, because an import does not copy them.
 
-use quorate_rdb::Quoted;
+use quorate_rdb::QuotedName;
 use quorate_resp::Value;
 
-use super::survey::Findings;
+use super::survey::ProblemList;
 
 /// The start of every note about search indexes.
 pub(crate) const NOT_COPIED: &str = "search indexes are not copied";
@@ -24,14 +24,14 @@ pub(crate) fn note(reply: &Value) -> Option<String> {
         Value::Error(why) => return Some(failure_note(why)),
         _ => return Some(failure_note(UNEXPECTED)),
     };
-    let mut indexes = Findings::default();
+    let mut indexes = ProblemList::default();
     for name in names {
         let name: &[u8] = match name {
             Value::Bulk(name) => name,
             Value::Simple(name) => name.as_bytes(),
             _ => return Some(failure_note(UNEXPECTED)),
         };
-        indexes.add(Quoted(name).to_string());
+        indexes.add(QuotedName(name).to_string());
     }
     Some(format!("{NOT_COPIED}; create these indexes with FT.CREATE:{}", indexes.lines()))
 }
@@ -40,7 +40,7 @@ fn failure_note(why: &str) -> String {
     format!(
         "{NOT_COPIED}, and the source may have some: FT._LIST failed with {}. List them as an \
          administrator of the source, and create them with FT.CREATE",
-        Quoted(why.as_bytes())
+        QuotedName(why.as_bytes())
     )
 }
 

@@ -13,14 +13,14 @@ const CHAIN_MAX: usize = 8;
 /// The channel to which every sentinel subscribes on the servers that it monitors.
 const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
 
-pub(crate) struct Servers {
+pub(crate) struct SourceTopology {
     pub(crate) given: Endpoint,
     pub(crate) is_cluster: bool,
     /// Each shard's name and servers: first the primary, and then its replicas.
     pub(crate) shards: Vec<(String, Vec<Endpoint>)>,
 }
 
-impl Servers {
+impl SourceTopology {
     pub(crate) fn discover(given: &Endpoint) -> Outcome<Self> {
         let mut connection = given.connect()?;
         let server = connection.info("server")?;

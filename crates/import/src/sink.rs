@@ -7,18 +7,18 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_api::limits::{DATABASES, KEY_BYTES_MAX};
 use quorate_client::halt::{Outcome, StepError, key_name};
-use quorate_rdb::{Cause, Dump, Item, Key, Kind, Piece, Reader};
+use quorate_rdb::{Cause, DumpReader, Item, KeyMeta, Kind, Reader, ValuePiece};
 
 use super::mapping::{KeyFilter, Mapping};
 use super::record::Position;
 
 /// Returns the next piece of one value on each call, and `None` after the last piece.
-pub(crate) type NextPieceFn<'a> = &'a mut dyn FnMut() -> Outcome<Option<Piece>>;
+pub(crate) type NextPieceFn<'a> = &'a mut dyn FnMut() -> Outcome<Option<ValuePiece>>;
 
 /// Receives a source's contents, with keys already mapped to the cluster's databases and names.
 pub(crate) trait Sink {
     /// Receives a key, which replaces any key of the same name.
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()>;
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()>;
 
     /// Receives the code of a function library.
     fn library(&mut self, code: Vec<u8>) -> Outcome<()>;
@@ -48,10 +48,16 @@ pub(crate) fn advises_skip(halt: &StepError) -> bool {
 }
 
 /// Maps the source's `key` to its database and name in the cluster, and passes it to `sink`.
-fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
-    let named = |key: &Key| key_name(key.db, &key.name);
+fn give(
+    sink: &mut dyn Sink,
+    mapping: &Mapping,
+    key: &KeyMeta,
+    pieces: NextPieceFn<'_>,
+) -> Outcome<()> {
+    let named = |key: &KeyMeta| key_name(key.db, &key.name);
     let Some(db) = mapping.database(key.db) else { return Ok(()) };
-    let mapped = (!mapping.is_whole()).then(|| Key { db, name: mapping.name(&key.name), ..*key });
+    let mapped =
+        (!mapping.is_whole()).then(|| KeyMeta { db, name: mapping.name(&key.name), ..*key });
     let mapped = mapped.as_ref().unwrap_or(key);
     if db >= DATABASES.into() {
         let why = format!(
@@ -138,11 +144,11 @@ pub(crate) fn dump(
     sink: &mut dyn Sink,
 ) -> Outcome<Option<Kind>> {
     let why = |cause: &Cause| format!("{}: {cause}", key_name(db, name));
-    let mut dump = match Dump::new(payload) {
+    let mut dump = match DumpReader::new(payload) {
         Ok(dump) => dump,
         Err(error) => return sink.unfit(why(&error.cause)).map(|()| None),
     };
-    let key = Key { db, name: name.to_vec(), deadline_ms, kind: dump.kind() };
+    let key = KeyMeta { db, name: name.to_vec(), deadline_ms, kind: dump.kind() };
     give(sink, &selection.mapping, &key, &mut || {
         dump.next_piece().map_err(|error| StepError::Unfit(why(&error.cause)))
     })?;

@@ -5,22 +5,22 @@ use std::sync::Arc;
 use quorate_client::halt::Outcome;
 
 use super::blocks::BlockBuilder;
-use super::board::Shard;
-use super::compare::Comparison;
+use super::board::SourceShard;
+use super::compare::KeyComparer;
 use super::record::{Position, ProgressRecord};
-use super::servers::Servers;
+use super::servers::SourceTopology;
 use super::survey::SourceStats;
-use super::target::Target;
+use super::target::TargetClient;
 
 /// A source of data to import. The methods are called in the order of their declaration.
 pub(crate) trait Source: Sync {
     /// Describes the source. An import can resume another only if both have the same description.
     fn identity(&self) -> String;
 
-    fn shards(&self) -> &[Arc<Shard>];
+    fn shards(&self) -> &[Arc<SourceShard>];
 
     /// `None` if the source is a file.
-    fn servers(&self) -> Option<&Servers> {
+    fn servers(&self) -> Option<&SourceTopology> {
         None
     }
 
@@ -42,10 +42,10 @@ pub(crate) trait Source: Sync {
 
     /// Pauses the source's writes, and waits until the cluster has them all. Returns what the user
     /// must know about the pause. To shorten the pause, it may compare keys with `target` first.
-    fn cut_over(&self, _target: &Target) -> Outcome<Vec<String>> {
+    fn cut_over(&self, _target: &TargetClient) -> Outcome<Vec<String>> {
         Ok(Vec::new())
     }
 
     /// Passes the data that the cluster should now contain to `comparison`.
-    fn compare(&self, source_stats: &SourceStats, comparison: &mut Comparison) -> Outcome<()>;
+    fn compare(&self, source_stats: &SourceStats, comparison: &mut KeyComparer) -> Outcome<()>;
 }

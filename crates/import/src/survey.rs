@@ -8,7 +8,7 @@ use quorate_api::functions::Library;
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{field, items};
-use quorate_rdb::{CommandBuilder, Key, Kind, Piece, Quoted, libraries};
+use quorate_rdb::{CommandBuilder, KeyMeta, Kind, QuotedName, ValuePiece, libraries};
 use quorate_resp::Value;
 use quorate_script::portable;
 
@@ -31,12 +31,12 @@ const GROUP_BYTES: u64 = 280;
 
 /// A count of problems, with the text of the first few.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct ProblemList {
     pub(crate) listed: Vec<String>,
     pub(crate) count: u64,
 }
 
-impl Findings {
+impl ProblemList {
     pub(crate) fn add(&mut self, text: String) {
         self.count += 1;
         if self.listed.len() < LISTED_MAX {
@@ -70,7 +70,7 @@ pub(crate) struct SourceStats {
     pub(crate) commands: u64,
     /// The estimated memory usage with the memory engine.
     pub(crate) memory_bytes: u64,
-    pub(crate) problems: Findings,
+    pub(crate) problems: ProblemList,
     pub(crate) notes: Vec<String>,
     /// True if a stream has idempotency records from XADD IDMP.
     pub(crate) has_producers: bool,
@@ -125,7 +125,8 @@ impl SourceStats {
         let functions = BTreeSet::from_iter(functions.map(|it| it.name.to_ascii_lowercase()));
         for own in items(listed) {
             let library = name(own, "library_name");
-            let text = format!("the cluster already has the function library {}", Quoted(&library));
+            let text =
+                format!("the cluster already has the function library {}", QuotedName(&library));
             if let Some(new) = self.libraries.get(&library) {
                 if !replaces && new.code != name(own, "library_code") {
                     self.problems.add(format!(
@@ -139,7 +140,7 @@ impl SourceStats {
                 self.problems.add(format!(
                     "{text}, and the source defines its function {} in a different library; to \
                      resolve the conflict, send the cluster FUNCTION DELETE {}",
-                    Quoted(&name),
+                    QuotedName(&name),
                     library.escape_ascii()
                 ));
             } else if self.notes.len() < LISTED_MAX {
@@ -150,7 +151,7 @@ impl SourceStats {
 }
 
 impl Sink for SourceStats {
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let mut expires = key.deadline_ms.is_some();
         let mut bytes = KEY_BYTES + u64::from(expires) * DEADLINE_BYTES + key.name.len() as u64;
         while let Some(piece) = pieces()? {
@@ -162,13 +163,13 @@ impl Sink for SourceStats {
             }
             bytes += (size + elements * element_bytes(key.kind, elements)) as u64;
             match &piece {
-                Piece::Hash(fields) => {
+                ValuePiece::Hash(fields) => {
                     let count = fields.iter().filter(|it| it.deadline_ms.is_some()).count() as u64;
                     expires |= count > 0;
                     bytes += count * FIELD_DEADLINE_BYTES;
                 }
-                Piece::Group(_) => bytes += GROUP_BYTES,
-                Piece::Producers(_) => self.has_producers = true,
+                ValuePiece::Group(_) => bytes += GROUP_BYTES,
+                ValuePiece::Producers(_) => self.has_producers = true,
                 _ => {}
             }
         }
@@ -186,7 +187,7 @@ impl Sink for SourceStats {
             Err(why) => {
                 let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
                 return self
-                    .unfit(format!("Quorate can't load the library {}: {why}", Quoted(head)));
+                    .unfit(format!("Quorate can't load the library {}: {why}", QuotedName(head)));
             }
         };
         if self.libraries_bytes > LIBRARIES_BYTES_MAX {

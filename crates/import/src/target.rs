@@ -25,7 +25,7 @@ const PAGE_KEYS: &str = "500";
 
 /// The state of the unfinished import that the cluster stores.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Status {
+pub(crate) struct StoredStatus {
     /// The import's last step, or 0 if there is no import.
     pub(crate) step: u64,
     /// The progress record, or `None` if there is no import or another program wrote the record.
@@ -34,7 +34,7 @@ pub(crate) struct Status {
 }
 
 /// A client of the destination cluster, whose retries outlast a leader election.
-pub(crate) struct Target(Cluster, Arc<Routes>);
+pub(crate) struct TargetClient(Cluster, Arc<Routes>);
 
 fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
     // The node's default consistency level may allow stale reads.
@@ -65,7 +65,7 @@ pub(crate) fn routes(connection: &mut Connection) -> Outcome<Routes> {
     routes.ok_or_else(|| connection.broken("the node does not know the shard layout yet"))
 }
 
-impl Target {
+impl TargetClient {
     /// Connects to the first of `addrs` that answers.
     pub(crate) fn open(way_in: &Endpoint, addrs: &[String]) -> Outcome<Self> {
         let mut cluster = Cluster::greeted(way_in.clone(), addrs.to_vec(), greet);
@@ -189,7 +189,7 @@ impl Target {
         self.each_filtered_page(db, mapping, &[], take)
     }
 
-    /// As [`Target::each_page`], with `filter` as additional options of SCAN.
+    /// As [`TargetClient::each_page`], with `filter` as additional options of SCAN.
     pub(crate) fn each_filtered_page(
         &mut self,
         db: u64,
@@ -215,11 +215,11 @@ impl Target {
     }
 
     /// Returns the import status that the root group stores.
-    pub(crate) fn status(&mut self) -> Outcome<Status> {
+    pub(crate) fn status(&mut self) -> Outcome<StoredStatus> {
         self.status_at(&Route::default())
     }
 
-    pub(crate) fn status_at(&mut self, route: &Route) -> Outcome<Status> {
+    pub(crate) fn status_at(&mut self, route: &Route) -> Outcome<StoredStatus> {
         self.retry(|connection| status(connection, route))
     }
 
@@ -305,7 +305,7 @@ pub(crate) fn head(
     head
 }
 
-pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Status> {
+pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<StoredStatus> {
     let reply = if route.shard == 0 {
         connection.call(&["IMPORT", "STATUS"])?
     } else {
@@ -316,10 +316,10 @@ pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Stat
         })?
     };
     let why = match (&reply, items(&reply)) {
-        (Value::Nil, _) => return Ok(Status::default()),
+        (Value::Nil, _) => return Ok(StoredStatus::default()),
         (_, [Value::Int(step), Value::Bulk(record), Value::Int(holds)]) => {
             let (step, record) = (step.unsigned_abs(), ProgressRecord::decode(record));
-            return Ok(Status { step, record, holds_expiry: *holds == 1 });
+            return Ok(StoredStatus { step, record, holds_expiry: *holds == 1 });
         }
         (Value::Error(why), _) if why.contains("unknown command") => {
             "the node's version does not support imports; upgrade the cluster first".to_owned()

@@ -9,7 +9,7 @@
 
 use quorate_api::{Args, OwnedArgs, command};
 use quorate_client::halt::{Outcome, StepError};
-use quorate_rdb::Quoted;
+use quorate_rdb::QuotedName;
 
 use super::commands::{self, CommandAction, is, is_beyond, number};
 use super::mapping::{KeyFilter, Mapping};
@@ -109,7 +109,10 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &KeyFilter) -> Outcome<Comm
 /// Returns the failure for a command that can't be followed with any combination of flags.
 pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> StepError {
     let name = args.at(0).to_ascii_uppercase();
-    StepError::Spoiled(format!("the source's {} command can't be followed: {why}", Quoted(&name)))
+    StepError::Spoiled(format!(
+        "the source's {} command can't be followed: {why}",
+        QuotedName(&name)
+    ))
 }
 
 /// The same as [`of`] for FLUSHALL, FLUSHDB, SWAPDB and the commands on search indexes, which name

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use quorate_api::limits::KEY_BYTES_MAX;
 
 use super::board::locked;
-use super::commands::{self, Command, Origin, is};
+use super::commands::{self, Command, SourceKind, is};
 use super::events::{KeyNames, Keys};
 use super::mapping::KeyFilter;
 
@@ -52,7 +52,7 @@ impl UnverifiedKeys {
     pub(crate) fn note(&self, command: &Command<'_>, db: u64, selection: &KeyFilter) {
         let args = command.args;
         if self.count().is_none()
-            || matches!(commands::apart_from_keys(args, Origin::Whole, selection), Ok(Some(_)))
+            || matches!(commands::apart_from_keys(args, SourceKind::Whole, selection), Ok(Some(_)))
         {
             return;
         }

@@ -12,21 +12,21 @@ use quorate_api::limits::USERS_MAX;
 use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::{Connection, items};
 use quorate_client::shown;
-use quorate_rdb::Quoted;
+use quorate_rdb::QuotedName;
 use quorate_resp::Value;
 
 pub use self::file::acl_file_users;
 use self::rules::TranslatedUser;
 use super::options::{Options, SourceLocation, UserOptions};
 use super::survey::SourceStats;
-use super::target::Target;
+use super::target::TargetClient;
 
 /// The ACL rules of each user, by user name.
 type RulesByUser = BTreeMap<Vec<u8>, Vec<Vec<u8>>>;
 
 /// The plan of which users to write to the cluster.
 #[derive(Default)]
-pub(crate) struct Users {
+pub(crate) struct UserPlan {
     /// The number of the source's users that the cluster will have afterwards.
     pub(crate) count: u64,
     /// The rules of the users that must be created or replaced, by user name.
@@ -72,7 +72,7 @@ fn of_source(source: &SourceLocation, notes: &mut Vec<String>) -> Outcome<RulesB
 
 /// Returns the user names that the import needs to log in to the cluster. A login with an unknown
 /// name counts as `default`, and would fail once a user with that name is created.
-fn own_names(options: &Options, target: &mut Target) -> Outcome<Vec<Vec<u8>>> {
+fn own_names(options: &Options, target: &mut TargetClient) -> Outcome<Vec<Vec<u8>>> {
     let mut names = Vec::from_iter(options.cluster.login.iter().map(|it| it.user.clone().into()));
     if let Value::Bulk(name) = target.retry(|it| it.demand(&["ACL", "WHOAMI"]))? {
         names.push(name.to_vec());
@@ -80,26 +80,26 @@ fn own_names(options: &Options, target: &mut Target) -> Outcome<Vec<Vec<u8>>> {
     Ok(names)
 }
 
-impl Users {
+impl UserPlan {
     /// Compares the users of the source and the cluster. Adds users that can't be copied to
     /// `source_stats`.
     pub(crate) fn plan(
         (options, chosen): (&Options, &UserOptions),
-        target: &mut Target,
+        target: &mut TargetClient,
         source_stats: &mut SourceStats,
     ) -> Outcome<Self> {
         let mut wanted = of_source(&options.source, &mut source_stats.notes)?;
         let (existing, own) = (target.retry(listed)?, own_names(options, target)?);
         for name in &chosen.skipped {
             if wanted.remove(name.as_bytes()).is_none() {
-                let name = Quoted(name.as_bytes());
+                let name = QuotedName(name.as_bytes());
                 source_stats.notes.push(format!("--skip-user: the source has no user {name}"));
             }
         }
         let default = wanted.remove(DEFAULT_USER);
         let (mut users, mapping) = (Self::default(), &options.selection.mapping);
         for (name, words) in wanted {
-            let user = format!("the user {}", Quoted(&name));
+            let user = format!("the user {}", QuotedName(&name));
             let skip = format!("--skip-user {}", shown::for_shell(&name));
             let (text, rules, unknown) = match rules::translate(&name, &words, mapping) {
                 Ok(TranslatedUser { user, rules, unknown }) => (user.text(), rules, unknown),
@@ -151,7 +151,7 @@ impl Users {
         Ok(users)
     }
 
-    pub(crate) fn write(&self, target: &mut Target) -> Outcome<()> {
+    pub(crate) fn write(&self, target: &mut TargetClient) -> Outcome<()> {
         for (name, rules) in &self.changes {
             let head: [&[u8]; 4] = [b"ACL", b"SETUSER", name, b"reset"];
             let words = Vec::from_iter(head.into_iter().chain(rules.iter().map(Vec::as_slice)));
@@ -160,7 +160,7 @@ impl Users {
                 return Err(StepError::Failed(format!(
                     "the cluster rejected the user {}: {why}. Fix the user at the source, or pass \
                      --skip-user {}",
-                    Quoted(name),
+                    QuotedName(name),
                     shown::for_shell(name)
                 )));
             }

@@ -20,13 +20,13 @@ use quorate_client::progress::Unit;
 use quorate_client::redis::connection::Endpoint;
 
 use super::board::{COMPARED, ImportState};
-use super::compare::{CLOCKS_MS, Comparison};
+use super::compare::{CLOCKS_MS, KeyComparer};
 use super::dumps::{self, DumpFetcher};
 use super::events::Keys;
 use super::options::Options;
 use super::pause;
 use super::source::Source;
-use super::target::Target;
+use super::target::TargetClient;
 use super::unverified::UnverifiedKeys;
 
 /// This many keys can be compared within milliseconds, so another round would gain nothing.
@@ -36,7 +36,7 @@ const FEW_KEYS: usize = 500;
 const SCANS_MAX: usize = 2;
 
 /// The number of keys in each database of the source.
-type Sizes = BTreeMap<u64, u64>;
+type KeyCounts = BTreeMap<u64, u64>;
 
 /// What to do if the key counts can't rule out that the cluster has additional keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl<'a> Verifier<'a> {
     /// last scan has compared.
     pub(crate) fn before_pause(
         &mut self,
-        target: &Target,
+        target: &TargetClient,
         unverified: &Arc<UnverifiedKeys>,
     ) -> Outcome<u64> {
         let selection = &self.options.selection;
@@ -94,7 +94,7 @@ impl<'a> Verifier<'a> {
             let keys = unverified.take();
             pause::catch_up(self.source.shards());
             let mut comparison =
-                Comparison::new(target.another(), selection, self.options.compared_max);
+                KeyComparer::new(target.another(), selection, self.options.compared_max);
             comparison.deferred = Some(Arc::clone(unverified));
             if let Some(keys) = keys {
                 previous = keys.len();
@@ -107,7 +107,7 @@ impl<'a> Verifier<'a> {
         }
     }
 
-    fn scan(&mut self, unverified: &UnverifiedKeys, comparison: &mut Comparison) -> Outcome<()> {
+    fn scan(&mut self, unverified: &UnverifiedKeys, comparison: &mut KeyComparer) -> Outcome<()> {
         // The copy has already counted the keys that are skipped.
         let skipped = self.options.selection.count.load(SeqCst);
         self.compare_all(comparison)?;
@@ -125,7 +125,7 @@ impl<'a> Verifier<'a> {
         &mut self,
         mut keys: Keys,
         unverified: &UnverifiedKeys,
-        comparison: &mut Comparison,
+        comparison: &mut KeyComparer,
     ) -> Outcome<()> {
         for dumps in &mut self.shards {
             for stream in dumps.with_groups(keys.clone())? {
@@ -137,7 +137,7 @@ impl<'a> Verifier<'a> {
     }
 
     /// Compares every key, or the sample that `comparison` wants.
-    pub(crate) fn compare_all(&mut self, comparison: &mut Comparison) -> Outcome<()> {
+    pub(crate) fn compare_all(&mut self, comparison: &mut KeyComparer) -> Outcome<()> {
         let sizes = self.sizes()?;
         self.import_state.begin(COMPARED, Unit::Keys, sizes.values().sum());
         for dumps in &mut self.shards {
@@ -153,7 +153,7 @@ impl<'a> Verifier<'a> {
         &mut self,
         keys: Keys,
         scanned: u64,
-        comparison: &mut Comparison,
+        comparison: &mut KeyComparer,
     ) -> Outcome<()> {
         let sizes = self.sizes()?;
         let covers_all = comparison.keys_max == u64::MAX && !self.options.selection.has_patterns();
@@ -164,7 +164,7 @@ impl<'a> Verifier<'a> {
     }
 
     /// Compares `keys`, each of which may be on any shard or on none.
-    fn compare_keys(&mut self, keys: Keys, comparison: &mut Comparison) -> Outcome<()> {
+    fn compare_keys(&mut self, keys: Keys, comparison: &mut KeyComparer) -> Outcome<()> {
         self.import_state.begin(COMPARED, Unit::Keys, keys.len() as u64);
         // A sample could leave out a key that is known to differ.
         let keys_max = std::mem::replace(&mut comparison.keys_max, u64::MAX);
@@ -183,8 +183,8 @@ impl<'a> Verifier<'a> {
         Ok(())
     }
 
-    fn sizes(&mut self) -> Outcome<Sizes> {
-        let mut sizes = Sizes::new();
+    fn sizes(&mut self) -> Outcome<KeyCounts> {
+        let mut sizes = KeyCounts::new();
         for dumps in &mut self.shards {
             for (db, keys) in dumps.databases()? {
                 *sizes.entry(db).or_default() += keys.unwrap_or(0);
@@ -195,9 +195,9 @@ impl<'a> Verifier<'a> {
 
     fn compare_counts(
         &mut self,
-        mut sizes: Sizes,
+        mut sizes: KeyCounts,
         extras: ExtraKeyPolicy,
-        comparison: &mut Comparison,
+        comparison: &mut KeyComparer,
     ) -> Outcome<()> {
         let (selection, mapping) = (&self.options.selection, &self.options.selection.mapping);
         let found = comparison.target.sizes(mapping, None)?;
@@ -232,8 +232,8 @@ impl<'a> Verifier<'a> {
 
     /// Counts the keys without an expiry in each database. Returns `None` if a shard reports no
     /// counts.
-    fn lasting_keys(&mut self) -> Outcome<Option<Sizes>> {
-        let mut lasting = Sizes::new();
+    fn lasting_keys(&mut self) -> Outcome<Option<KeyCounts>> {
+        let mut lasting = KeyCounts::new();
         for dumps in &mut self.shards {
             let Some(info) = dumps.keyspace()? else { return Ok(None) };
             // A hash is deleted when its last field expires, so such hashes count as expiring.
@@ -248,7 +248,7 @@ impl<'a> Verifier<'a> {
     }
 
     /// Finds keys that exist in the cluster's database `to`, but not in the source's `db`.
-    fn find_extras(&mut self, [db, to]: [u64; 2], comparison: &mut Comparison) -> Outcome<()> {
+    fn find_extras(&mut self, [db, to]: [u64; 2], comparison: &mut KeyComparer) -> Outcome<()> {
         let (mapping, mut seen) = (&self.options.selection.mapping, 0);
         comparison.target.another().each_page(to, mapping, |_, keys| {
             seen += keys.len() as u64;

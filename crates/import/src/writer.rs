@@ -14,45 +14,45 @@ use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::Connection;
 use quorate_resp::Value;
 
-use super::blocks::Block;
-use super::board::{Retries, Shard, locked};
+use super::blocks::CommandBlock;
+use super::board::{Retries, SourceShard, locked};
 use super::chains::Checkpoint;
 use super::record::{Position, ProgressRecord};
 use super::routes::{Route, Routes};
-use super::target::{self, Target};
+use super::target::{self, TargetClient};
 
 /// The limit on blocks in flight. It is enough to keep both the log and the state machine busy.
 const FLYING_MAX: usize = 8;
 const FLYING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(crate) struct Writer<'a> {
-    target: Target,
+    target: TargetClient,
     routes: &'a Routes,
     /// The first route to the writer's Raft group.
     route: &'a Route,
-    shards: &'a [Arc<Shard>],
+    shards: &'a [Arc<SourceShard>],
     /// The import record as of the last block in `flying`.
     record: ProgressRecord,
     /// The last step that is known to be applied.
     step: u64,
     /// The blocks that are not known to be applied, each with its MULTI and `IMPORT STEP` commands.
-    flying: VecDeque<(Vec<u8>, Block)>,
+    flying: VecDeque<(Vec<u8>, CommandBlock)>,
     /// The number of blocks in `flying` that were sent on the current connection.
     sent: usize,
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(
-        target: Target,
+        target: TargetClient,
         (routes, route): (&'a Routes, &'a Route),
-        shards: &'a [Arc<Shard>],
+        shards: &'a [Arc<SourceShard>],
         Checkpoint { step, record }: Checkpoint,
     ) -> Self {
         Self { target, routes, route, shards, record, step, flying: VecDeque::new(), sent: 0 }
     }
 
     /// Writes all of `blocks`; returns the last step and its record.
-    pub(crate) fn run(mut self, blocks: &Receiver<Block>) -> Outcome<Checkpoint> {
+    pub(crate) fn run(mut self, blocks: &Receiver<CommandBlock>) -> Outcome<Checkpoint> {
         let mut retries = Retries::default();
         loop {
             if self.flying.is_empty() {
@@ -84,7 +84,7 @@ impl<'a> Writer<'a> {
         self.flying.len() < FLYING_MAX && bytes < FLYING_BYTES_MAX
     }
 
-    fn take(&mut self, block: Block) -> Outcome<()> {
+    fn take(&mut self, block: CommandBlock) -> Outcome<()> {
         // Order matters: an import resumes from the root group's position, so shards apply first.
         block.follows.iter().try_for_each(|part| part.recv().map_err(|_| StepError::Elsewhere))?;
         if let Some((shard, route)) =
@@ -141,7 +141,7 @@ impl<'a> Writer<'a> {
 
 /// Reads the replies to MULTI, the step, the block's commands and EXEC. Fails with
 /// [`StepError::Unfit`] if copying keys again can replace a command that the cluster has rejected.
-fn await_block(connection: &mut Connection, block: &Block, can_rewind: bool) -> Outcome<()> {
+fn await_block(connection: &mut Connection, block: &CommandBlock, can_rewind: bool) -> Outcome<()> {
     let refused = |at: usize, why: &str| match at.checked_sub(1) {
         Some(at) => format!("the cluster refuses {}: {why}", block.describe(at)),
         None => format!("the cluster refuses a transaction: {why}"),

@@ -33,7 +33,7 @@ pub enum Error {
     /// The caller's budget is used up. This is a request to retry, and must not become a reply.
     BudgetExceeded,
     /// A legacy path matches nothing.
-    PathNotFound(Excerpt),
+    PathNotFound(InputExcerpt),
     /// The document does not exist, and the path is not the root.
     NotRoot,
     /// A value must be created, but the path does not identify a single location.
@@ -118,9 +118,9 @@ impl fmt::Display for SyntaxError {
 
 /// User input that is safe to quote in an error reply: truncated, and without line breaks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Excerpt(String);
+pub struct InputExcerpt(String);
 
-impl Excerpt {
+impl InputExcerpt {
     /// Keeps the first [`EXCERPT_BYTES_MAX`] bytes and replaces control characters with spaces.
     pub fn new(input: &[u8]) -> Self {
         let start = input.get(..EXCERPT_BYTES_MAX).unwrap_or(input);
@@ -132,7 +132,7 @@ impl Excerpt {
     }
 }
 
-impl fmt::Display for Excerpt {
+impl fmt::Display for InputExcerpt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }

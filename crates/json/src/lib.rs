@@ -28,10 +28,10 @@ mod value;
 pub mod write;
 
 pub use budget::Budget;
-pub use error::{Error, Excerpt, SyntaxError};
+pub use error::{Error, InputExcerpt, SyntaxError};
 pub use number::Number;
 pub use parse::parse;
 pub use path::{Dialect, Path, may_match_many};
 pub use print::{PrintOptions, print};
 pub use validate::validate;
-pub use value::{Content, Document, Elements, Kind, Members, PerMatch, Value};
+pub use value::{Content, Document, Elements, Kind, MatchResults, Members, Value};

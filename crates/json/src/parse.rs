@@ -8,7 +8,7 @@ use crate::encoder::{Container, Encoder};
 use crate::error::Error;
 use crate::format;
 use crate::limits::TEXT_BYTES_MAX;
-use crate::scanner::{Language, Scanner};
+use crate::scanner::{InputSyntax, Scanner};
 use crate::value::Document;
 
 /// Parses one JSON value, and fails as soon as the binary form exceeds `bytes_max` or
@@ -20,7 +20,7 @@ pub fn parse(text: &[u8], bytes_max: usize, budget: &mut Budget) -> Result<Docum
         return Err(Error::TextTooLarge(TEXT_BYTES_MAX));
     }
     budget.charge_bytes(text.len())?;
-    let scanner = Scanner::new(text, Language::Json);
+    let scanner = Scanner::new(text, InputSyntax::Json);
     let encoder = Encoder::writing(Vec::new(), bytes_max);
     let mut parser = Parser { scanner, encoder, budget };
     parser.value()?;

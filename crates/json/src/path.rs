@@ -7,7 +7,7 @@ mod syntax;
 pub(crate) use self::evaluate::clamp_index;
 use self::syntax::{Selector, Step};
 use crate::budget::Budget;
-use crate::error::{Error, Excerpt};
+use crate::error::{Error, InputExcerpt};
 use crate::limits::{MATCHES_MAX, PATH_BYTES_MAX};
 use crate::value::Value;
 
@@ -50,14 +50,14 @@ impl Path {
     }
 
     /// Returns the path in `$` notation, as most Redis error messages quote it.
-    pub fn excerpt(&self) -> Excerpt {
+    pub fn excerpt(&self) -> InputExcerpt {
         let prefix: &[u8] = match (self.dialect, self.text()) {
             (Dialect::JsonPath, _) => b"",
-            (Dialect::Legacy, b".") => return Excerpt::new(b"$"),
+            (Dialect::Legacy, b".") => return InputExcerpt::new(b"$"),
             (Dialect::Legacy, [b'.', ..]) => b"$",
             (Dialect::Legacy, _) => b"$.",
         };
-        Excerpt::new(&[prefix, self.text()].concat())
+        InputExcerpt::new(&[prefix, self.text()].concat())
     }
 
     /// Returns the dialect in which the path was written.

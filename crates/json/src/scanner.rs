@@ -10,7 +10,7 @@ use crate::number::Number;
 
 /// The language being read. Paths additionally allow single quotes and raw control characters.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Language {
+pub(crate) enum InputSyntax {
     Json,
     Path,
 }
@@ -18,11 +18,11 @@ pub(crate) enum Language {
 pub(crate) struct Scanner<'a> {
     rest: &'a [u8],
     total_bytes: usize,
-    language: Language,
+    language: InputSyntax,
 }
 
 impl<'a> Scanner<'a> {
-    pub(crate) fn new(text: &'a [u8], language: Language) -> Self {
+    pub(crate) fn new(text: &'a [u8], language: InputSyntax) -> Self {
         Self { rest: text, total_bytes: text.len(), language }
     }
 
@@ -30,8 +30,8 @@ impl<'a> Scanner<'a> {
     pub(crate) fn expected(&self, expected: &'static str) -> Error {
         let error = SyntaxError { offset: self.total_bytes - self.rest.len(), expected };
         match self.language {
-            Language::Json => Error::InvalidJson(error),
-            Language::Path => Error::InvalidPath(error),
+            InputSyntax::Json => Error::InvalidJson(error),
+            InputSyntax::Path => Error::InvalidPath(error),
         }
     }
 
@@ -118,7 +118,7 @@ impl<'a> Scanner<'a> {
 
     /// Reads a quoted string. The result borrows from the input unless it contains escapes.
     pub(crate) fn string(&mut self) -> Result<Cow<'a, [u8]>, Error> {
-        let quote = if self.language == Language::Path && self.accept("'") {
+        let quote = if self.language == InputSyntax::Path && self.accept("'") {
             b'\''
         } else {
             self.require("\"", "a string in double quotes")?;
@@ -138,7 +138,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn unescaped(&mut self, quote: u8) -> Result<&'a [u8], Error> {
-        let lowest = if self.language == Language::Json { b' ' } else { 0 };
+        let lowest = if self.language == InputSyntax::Json { b' ' } else { 0 };
         let run = self.take_while(|byte| byte >= lowest && byte != quote && byte != b'\\');
         self.check_utf8(run)?;
         Ok(run)
@@ -155,7 +155,7 @@ impl<'a> Scanner<'a> {
         }
         let character = match self.rest.first() {
             Some(&byte @ (b'"' | b'\\' | b'/')) => char::from(byte),
-            Some(b'\'') if self.language == Language::Path => '\'',
+            Some(b'\'') if self.language == InputSyntax::Path => '\'',
             Some(b'b') => '\u{8}',
             Some(b'f') => '\u{c}',
             Some(b'n') => '\n',

@@ -7,7 +7,7 @@ use crate::number::Number;
 
 /// One result per match of a path, in the order of the matches. `Err` holds the type of a value to
 /// which the operation does not apply.
-pub type PerMatch<T> = Vec<Result<T, Kind>>;
+pub type MatchResults<T> = Vec<Result<T, Kind>>;
 
 /// An owned, valid document in binary form.
 #[derive(Clone, Debug, PartialEq, Eq)]

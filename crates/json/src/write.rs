@@ -17,5 +17,5 @@ mod values;
 pub use arrays::{TrimRange, array_append, array_insert, array_pop, array_trim};
 pub use merge::MemberOrder;
 pub use scalars::{increment, multiply, power, string_append, toggle};
-pub use target::{Change, Outcome, Target};
+pub use target::{Change, CommandResult, Target};
 pub use values::{Condition, clear, create, delete, merge, set};

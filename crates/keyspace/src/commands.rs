@@ -8,7 +8,7 @@ use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
 use crate::context::applying::WriteContext;
 use crate::context::events;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::generic::{self, expire, kv};
 use crate::system::{
     backups, caches, eviction, functions, import, scripts, shared, staging, tables, users,
@@ -17,7 +17,7 @@ use crate::types::{bitmap, hash, hyperloglog, json, list, set, sorted_set, strea
 use crate::{search, versioned};
 
 /// Executes a write command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     match id {
         Id::Set | Id::SetDigest => string::set::set(on, args),
         Id::Setnx => string::set::setnx(on, args),
@@ -82,7 +82,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
 
 /// Passes a write to the module of its family. `None` if that module has no such command.
 #[inline]
-fn write_in_family(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+fn write_in_family(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     match command::spec(id).family {
         Family::Bitmap => bitmap::write(on, id, args),
         Family::Hyperloglog => hyperloglog::write(on, id, args),
@@ -100,7 +100,7 @@ fn write_in_family(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<
 }
 
 /// Executes a read command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     match id {
         Id::Get => string::get::get(on, args),
         Id::Mget => string::get::mget(on, args),

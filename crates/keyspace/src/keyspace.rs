@@ -35,11 +35,11 @@ use quorate_api::{Args, ErrorCode, Reply, Spec};
 use quorate_engine::{DeferReason, Engine, EngineError, FoundValue, View};
 
 pub use self::figures::{Counters, DatabaseStats};
-pub use self::reads::Read;
+pub use self::reads::ReadOutcome;
 pub use self::versioned::VersionedStats;
 use crate::context::applying::WriteContext;
-use crate::context::budget::Budget;
-use crate::layout::copies::CopyArena;
+use crate::context::budget::ReadBudget;
+use crate::layout::copies::ReplyArena;
 pub use crate::store::hint::EXPECTED_MAX;
 use crate::system::housekeep::{self, CleanupResult};
 
@@ -54,13 +54,13 @@ use crate::system::watch::{self, WatchRef};
 
 /// The log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
-struct OpenEntry {
+struct CurrentEntry {
     moment: EntryContext,
     /// The number of commands applied so far.
     position: u64,
 }
 
-impl OpenEntry {
+impl CurrentEntry {
     fn revision(&self) -> u64 {
         revision(self.moment.index, self.position)
     }
@@ -70,8 +70,8 @@ impl OpenEntry {
 #[derive(Debug)]
 pub struct Keyspace {
     pub(crate) store: Store,
-    open: Option<OpenEntry>,
-    copies: CopyArena,
+    open: Option<CurrentEntry>,
+    copies: ReplyArena,
     counts: Arc<CountCache>,
     hits: Cell<u64>,
     misses: Cell<u64>,
@@ -99,7 +99,7 @@ impl Keyspace {
         Self {
             store,
             open: None,
-            copies: CopyArena::default(),
+            copies: ReplyArena::default(),
             counts: Arc::default(),
             hits: zero(),
             misses: zero(),
@@ -123,7 +123,7 @@ impl Keyspace {
         self.store.changes.flushes.clear();
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
         self.open =
-            Some(OpenEntry { moment: EntryContext { timestamp_ms, ..moment }, position: 0 });
+            Some(CurrentEntry { moment: EntryContext { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// As [`Keyspace::begin`], but the index may jump ahead. A cluster that is recovered from
@@ -136,7 +136,7 @@ impl Keyspace {
         assert!(moment.index > self.applied(), "indexes never go back");
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
         self.open =
-            Some(OpenEntry { moment: EntryContext { timestamp_ms, ..moment }, position: 0 });
+            Some(CurrentEntry { moment: EntryContext { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// Makes it possible to roll back the next entry, and ends its commands with
@@ -174,13 +174,13 @@ impl Keyspace {
     ///
     /// # Panics
     /// Outside of an entry.
-    fn entry(&self) -> OpenEntry {
+    fn entry(&self) -> CurrentEntry {
         self.open.expect("state changes only between begin and finish")
     }
 
     /// Returns the random seeds of the next writes, if an entry is being applied.
     pub(crate) fn next_seeds(&self) -> impl Iterator<Item = u64> + use<> {
-        self.open.into_iter().flat_map(|OpenEntry { moment, position }| {
+        self.open.into_iter().flat_map(|CurrentEntry { moment, position }| {
             let positions = position..ENTRY_COMMANDS_MAX as u64;
             positions.map(move |at| chance::seed_of_write(moment.seed, revision(moment.index, at)))
         })
@@ -203,7 +203,7 @@ impl Keyspace {
         let open = self.entry();
         let now_ms = open.moment.timestamp_ms;
         let revision = open.revision();
-        self.open = Some(OpenEntry { position: open.position + 1, ..open });
+        self.open = Some(CurrentEntry { position: open.position + 1, ..open });
         if let Some(refusal) = refusal(db, spec, args) {
             return Ok(refusal);
         }
@@ -232,10 +232,10 @@ impl Keyspace {
     }
 
     /// The budget of a read within an entry. A dry run may have a lower memory limit.
-    fn budget_of_an_entry(&self) -> Budget {
+    fn budget_of_an_entry(&self) -> ReadBudget {
         match self.store.metered().memory_max() {
-            Some(bytes) => Budget::of_memory(bytes.min(OUTPUT_BYTES_MAX as u64)),
-            None => Budget::in_format(self.format()),
+            Some(bytes) => ReadBudget::of_memory(bytes.min(OUTPUT_BYTES_MAX as u64)),
+            None => ReadBudget::in_format(self.format()),
         }
     }
 
@@ -284,7 +284,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn last_revision(&self) -> u64 {
-        let OpenEntry { moment, position } = self.entry();
+        let CurrentEntry { moment, position } = self.entry();
         revision(moment.index, position.saturating_sub(1))
     }
 
@@ -294,7 +294,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn revisions_since(&self, first: u64) -> std::ops::Range<u64> {
-        let OpenEntry { moment, position } = self.entry();
+        let CurrentEntry { moment, position } = self.entry();
         let start = revision(moment.index, 0);
         start + first..revision_after(moment.index).min(start + position)
     }

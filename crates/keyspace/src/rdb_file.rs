@@ -10,15 +10,15 @@ use std::ops::ControlFlow;
 use quorate_api::backup::ExportOptions;
 use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, FoundValue, View};
-use quorate_rdb::{Key, PieceSize, Target, UnsupportedValue, ValueSummary, Writer};
+use quorate_rdb::{KeyMeta, PieceSize, Target, UnsupportedValue, ValueSummary, Writer};
 
-use crate::context::expiry::Now;
+use crate::context::expiry::CommandTime;
 use crate::keyspace::Keyspace;
 use crate::keyspace::code::StoredCode;
 use crate::layout::database::Databases;
 use crate::layout::record::Record;
 use crate::layout::space;
-use crate::types::data_type::DataType;
+use crate::types::data_type::TypeOps;
 use crate::types::pieces::{self, Cursor};
 
 /// The maximum number of steps per part of the file. A step handles about one piece of a value. A
@@ -42,7 +42,7 @@ pub struct RdbFile {
     from: Option<Vec<u8>>,
     keys: VecDeque<(Vec<u8>, Record<'static>)>,
     /// The progress on the first of `keys`.
-    pass: Pass,
+    pass: ValuePass,
 }
 
 enum Stage {
@@ -52,7 +52,7 @@ enum Stage {
 }
 
 /// A value may need two passes, because the file stores a value's counts before its elements.
-enum Pass {
+enum ValuePass {
     Begin,
     Measure(ValueSummary, Cursor),
     Write(Cursor),
@@ -97,7 +97,7 @@ impl Keyspace {
             db: if is_functions_only { DATABASES } else { 0 },
             from: (!is_functions_only).then(Vec::new),
             keys: VecDeque::new(),
-            pass: Pass::Begin,
+            pass: ValuePass::Begin,
         }
     }
 }
@@ -183,8 +183,8 @@ impl RdbFile {
         let Some((name, record)) = self.keys.front() else { return Ok(self.next_batch()?) };
         let next = |cursor: &mut Cursor| cursor.next(&*self.view, record);
         let outline = match &mut self.pass {
-            Pass::Begin => pieces::outline(&*self.view, record)?,
-            Pass::Measure(outline, cursor) => {
+            ValuePass::Begin => pieces::outline(&*self.view, record)?,
+            ValuePass::Measure(outline, cursor) => {
                 if let Some(piece) = next(cursor)? {
                     outline.add(&piece);
                     return Ok(true);
@@ -194,7 +194,7 @@ impl RdbFile {
                 }
                 Some(std::mem::take(outline))
             }
-            Pass::Write(cursor) => {
+            ValuePass::Write(cursor) => {
                 if let Some(piece) = next(cursor)? {
                     writer.piece(&piece);
                     return Ok(true);
@@ -205,21 +205,23 @@ impl RdbFile {
                 Some(ValueSummary::default())
             }
         };
-        let now =
-            Now { log_ms: self.expired_ms, offset: self.databases.offset_of(record.revision()) };
+        let now = CommandTime {
+            log_ms: self.expired_ms,
+            offset: self.databases.offset_of(record.revision()),
+        };
         self.pass = match outline {
-            None => Pass::Measure(ValueSummary::default(), Cursor::new(now)),
+            None => ValuePass::Measure(ValueSummary::default(), Cursor::new(now)),
             // The value is completely written, or is a hash whose fields have all expired.
             Some(outline) if outline.is_empty() => {
                 self.keys.pop_front();
-                Pass::Begin
+                ValuePass::Begin
             }
             Some(outline) => {
                 let deadline_ms = record.expire_ms().map(|ms| now.offset.to_wall(ms));
-                let kind = DataType::of(record.kind()).rdb;
-                let key = Key { db: self.db.into(), name: name.clone(), deadline_ms, kind };
+                let kind = TypeOps::of(record.kind()).rdb;
+                let key = KeyMeta { db: self.db.into(), name: name.clone(), deadline_ms, kind };
                 writer.key(&key, outline).map_err(RdbError::NoForm)?;
-                Pass::Write(Cursor::new(now))
+                ValuePass::Write(Cursor::new(now))
             }
         };
         Ok(true)

@@ -27,20 +27,20 @@ use quorate_api::reply::ReplyCause;
 use quorate_api::search::Request;
 use quorate_api::{Args, CommandId as Id, Reply};
 
-pub use self::drop_step::DropStep;
+pub use self::drop_step::DropCursor;
 pub use self::indexing::IndexingLimits;
 pub(crate) use self::indexing::{has_work, update};
 pub(crate) use self::listing::postings_bytes;
 pub use self::query::search_timeout;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::search_index::{Index, Indexes, Schema};
 
 /// Parsing a byte of a query costs as much as this many steps of pattern matching.
 const PARSE_STEPS: usize = 4;
 
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     match id {
         Id::FtCreate => Some(manage::create(on, args)),
         Id::FtDropindex => Some(manage::drop_index(on, &Request::parse(args))),
@@ -48,7 +48,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
     }
 }
 
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     // Charge the parsing to the budget first, so that a large query is parsed on a worker thread.
     if let Err(error) = on.budgeted.spend_steps(PARSE_STEPS * (args.len() + args.payload_bytes())) {
         return Some(Err(error.into()));

@@ -22,7 +22,7 @@ use quorate_engine::EngineError;
 
 pub use counts::{CountsReader, DatabaseCounts, GroupCounts, KeyCounts};
 pub use export::{Export, ExportSummary, export};
-pub use merge::{Merge, OmittedData};
+pub use merge::{OmittedData, SnapshotMerger};
 pub use restore::{Restore, work_off};
 pub use sieve::{PartSink, StreamPart, StreamSplitter};
 pub use stream::{RecordSink, StreamReader, StreamRecord, StreamWriter};

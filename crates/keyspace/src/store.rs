@@ -30,17 +30,17 @@ use quorate_engine::{Engine, EngineError, OldRecord, RangeGrouping, Reader};
 
 use self::system_records::SystemRecords;
 use crate::layout::copies::COPY_BYTES_MAX;
-use crate::layout::record::{Head, Record, RecordSummary};
+use crate::layout::record::{Record, RecordHeader, RecordSummary};
 use crate::layout::revision::revision;
 use crate::layout::slot;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::layout::system_space::{self, State};
 use crate::layout::versioned_state;
-use crate::store::changes::{Change, Changes, KeyChange};
+use crate::store::changes::{Change, ChangeStream, KeyChange};
 use crate::store::digest::Digest;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 use crate::store::long_hash::BlockSumCache;
-use crate::store::meter::{Meter, MeteredEngine};
+use crate::store::meter::{MeteredEngine, WorkMeter};
 
 /// A user key together with the engine key of its record.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ pub(crate) struct Store {
     /// Cached block sums of long strings, so that a small change need not hash the whole string.
     long_hashes: BlockSumCache,
     /// The recorded changes to keys that have listeners.
-    pub(crate) changes: Changes,
+    pub(crate) changes: ChangeStream,
     /// The setting `notify-keyspace-events`.
     key_events: KeyEvents,
     /// The events that are really published: `key_events`, or none if it names no channel or no
@@ -137,7 +137,7 @@ impl Store {
             scratch: Vec::new(),
             elements: Vec::new(),
             long_hashes: BlockSumCache::default(),
-            changes: Changes::default(),
+            changes: ChangeStream::default(),
             key_events: KeyEvents::default(),
             told: KeyEvents::default(),
             savepoint: None,
@@ -156,7 +156,7 @@ impl Store {
             state: self.state,
             system: self.system.clone(),
             long_hashes: BlockSumCache::default(),
-            changes: Changes::default(),
+            changes: ChangeStream::default(),
             // A dry run must publish no keyspace events.
             key_events: KeyEvents::default(),
             told: KeyEvents::default(),
@@ -245,7 +245,7 @@ impl Store {
 
     /// Adds `event` to the stream of changes, if its class is published.
     #[inline]
-    pub(crate) fn notify(&mut self, db: u8, key: &[u8], Event(class, name): Event) {
+    pub(crate) fn notify(&mut self, db: u8, key: &[u8], KeyspaceEvent(class, name): KeyspaceEvent) {
         if self.tells(class) {
             self.changes.push_key(db, key, KeyChange::Event(name));
         }
@@ -267,7 +267,7 @@ impl Store {
     }
 
     /// Returns the meter, which counts and limits the work of commands.
-    pub(crate) fn meter(&self) -> &Meter {
+    pub(crate) fn meter(&self) -> &WorkMeter {
         &self.engine.meter
     }
 
@@ -358,7 +358,7 @@ impl Store {
         &mut self,
         place: &KeyLocation<'_>,
         old: Option<&RecordSummary>,
-        head: Head,
+        head: RecordHeader,
         value: &[u8],
     ) -> Result<(), EngineError> {
         if value.len() > COPY_BYTES_MAX {
@@ -373,7 +373,7 @@ impl Store {
         &mut self,
         place: &KeyLocation<'_>,
         old: Option<&RecordSummary>,
-        head: Head,
+        head: RecordHeader,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), EngineError> {
         let mut record = std::mem::take(&mut self.scratch);
@@ -426,7 +426,7 @@ impl Store {
     ) -> Result<(), EngineError> {
         self.report_change(place, KeyChange::Written)?;
         if old.is_none() {
-            self.notify(place.db, place.key, Event::NEW);
+            self.notify(place.db, place.key, KeyspaceEvent::NEW);
             self.system.eviction.note_new(place.physical, place.key);
             let index = space::slot(place.physical, slot::position(place.key), place.key);
             self.put_copy(index.as_slice(), b"")?;
@@ -490,7 +490,7 @@ impl Store {
     ) -> Result<(), EngineError> {
         self.expired += 1;
         self.report_change(place, KeyChange::Expired)?;
-        self.notify(place.db, place.key, Event::EXPIRED);
+        self.notify(place.db, place.key, KeyspaceEvent::EXPIRED);
         self.take_away(place, old, ElementCleanup::Drop, Some(revision))
     }
 

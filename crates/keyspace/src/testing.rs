@@ -9,15 +9,15 @@ use bytes::Bytes;
 use quorate_api::{Kind, OwnedArgs, Reply, command, double};
 use quorate_engine::{Engine, FoundValue, Reader};
 
-use crate::context::budget::Budget;
-use crate::keyspace::{Keyspace, Read};
+use crate::context::budget::ReadBudget;
+use crate::keyspace::{Keyspace, ReadOutcome};
 use crate::layout::index_counts::KeyCount;
-use crate::layout::list_reply::ListForm;
+use crate::layout::list_reply::ListFormat;
 use crate::layout::record::Record;
 use crate::layout::revision::EntryContext;
 use crate::layout::{slot, space, system_space};
 use crate::snapshot::{Restore, export};
-use crate::types::dictionary::LargeMeta;
+use crate::types::dictionary::CollectionMeta;
 use crate::types::sorted_set::fences::FENCES_MAX;
 use crate::types::{list, packed};
 
@@ -83,23 +83,23 @@ impl TestKeyspace {
     }
 
     /// Executes a read at the test keyspace's current time.
-    pub(crate) fn read(&self, line: &str) -> Read {
+    pub(crate) fn read(&self, line: &str) -> ReadOutcome {
         let args = OwnedArgs::new(words(line));
         let spec = command::lookup(args.as_args().at(0)).expect("a command of the table");
-        let budget = Budget::of_an_entry();
+        let budget = ReadBudget::of_an_entry();
         self.keyspace.read(&budget, self.now_ms, self.db, spec, args.as_args()).expect("read")
     }
 
     /// Executes a read that needs no later timestamp, without counting it, and with its lists in
     /// `form`.
-    pub(crate) fn reply_in(&self, form: ListForm, line: &str) -> Reply {
+    pub(crate) fn reply_in(&self, form: ListFormat, line: &str) -> Reply {
         let args = OwnedArgs::new(words(line));
         let spec = command::lookup(args.as_args().at(0)).expect("a command of the table");
-        let (budget, view) = (Budget::of_an_entry(), self.keyspace.freeze());
+        let (budget, view) = (ReadBudget::of_an_entry(), self.keyspace.freeze());
         let read = || view.read(&budget, self.now_ms, self.db, spec, args.as_args());
         match budget.with_form(form, read).expect("read") {
-            Read::Reply(reply) => reply,
-            waits @ Read::NeedsTimestamp(_) => panic!("{line}: {waits:?}"),
+            ReadOutcome::Reply(reply) => reply,
+            waits @ ReadOutcome::NeedsTimestamp(_) => panic!("{line}: {waits:?}"),
         }
     }
 
@@ -114,8 +114,8 @@ impl TestKeyspace {
         }
         let reply = loop {
             match self.read(line) {
-                Read::Reply(reply) => break reply,
-                Read::NeedsTimestamp(timestamp_ms) => {
+                ReadOutcome::Reply(reply) => break reply,
+                ReadOutcome::NeedsTimestamp(timestamp_ms) => {
                     assert!(
                         timestamp_ms <= self.now_ms && timestamp_ms > self.keyspace.timestamp_ms()
                     );
@@ -126,7 +126,7 @@ impl TestKeyspace {
         if matches!(reply, Reply::Array(_) | Reply::Set(_) | Reply::Map(_))
             && !spec.name.contains("RAND")
         {
-            let encoded = self.reply_in(ListForm::Encoded, line);
+            let encoded = self.reply_in(ListFormat::Encoded, line);
             assert!(expand_all(encoded) == reply, "{line}: encoded");
         }
         // Inside of an entry, SCAN returns other cursors.
@@ -289,7 +289,7 @@ fn audit_order(engine: &dyn Engine, record: &Record<'_>) {
         assert!(members.is_sorted_by(|one, other| by_score(one, other).is_lt()), "{members:?}");
         return;
     }
-    let set = LargeMeta::decode(record.payload()).unwrap();
+    let set = CollectionMeta::decode(record.payload()).unwrap();
     let all = |tag| records(engine, space::sub(set.object, &[tag]).as_slice());
     let members = all(0).into_iter().map(|(key, value)| (score(&value), key[14..].to_vec()));
     let mut members: Vec<_> = members.collect();

@@ -25,12 +25,12 @@ use quorate_engine::EngineError;
 pub(crate) use self::history::clean;
 pub(crate) use self::read_set::{lock_record, needs};
 use self::view::View;
-pub(crate) use self::waiting::AwaitedChanges;
+pub(crate) use self::waiting::ChangesCursor;
 pub use self::waiting::VERSIONED_KEYS;
 use self::writer::Writer;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::system_space::cluster_format;
 use crate::layout::versioned_state::State;
 use crate::store::Store;
@@ -53,12 +53,12 @@ pub(crate) fn is_lock_held(store: &Store, key: &[u8], token: i64) -> Result<bool
         return Ok(false);
     }
     let Some(record) = store.engine().get(lock_record(key).as_slice())? else { return Ok(false) };
-    Ok(layout::Head::of(&record)?.create_revision == token)
+    Ok(layout::KeyHeader::of(&record)?.create_revision == token)
 }
 
 /// Executes a write of versioned keys; `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
-    let command: fn(&mut Writer<'_>, Args<'_>) -> Outcome = match id {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
+    let command: fn(&mut Writer<'_>, Args<'_>) -> CommandResult = match id {
         Id::VkvPut => |writer, args| txn::put(writer, &parse::put(args)?),
         Id::VkvDel => |writer, args| txn::delete(writer, &parse::delete(args)?),
         Id::VkvTxn | Id::VkvTxnDel => |writer, args| {
@@ -102,8 +102,8 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a read of versioned keys; `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
-    let command: &dyn Fn(&View<'_>) -> Outcome = match id {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
+    let command: &dyn Fn(&View<'_>) -> CommandResult = match id {
         Id::VkvRange => &|view| Ok(range::read(view, &parse::range(args)?)?.into_reply()),
         Id::VkvTxn | Id::VkvTxnRo => &|view| {
             // The format also applies outside of entries. An older member may have forwarded this

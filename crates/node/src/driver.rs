@@ -17,27 +17,27 @@ use quorate_consensus::peers::Inbox;
 use quorate_env::Lane;
 use quorate_replica::Replica;
 
-use crate::clients::compaction::History;
+use crate::clients::compaction::RevisionAges;
 use crate::clients::pubsub::Hub;
 use crate::clients::tracking::Tracking;
 use crate::clients::watchers::Watchers;
-use crate::cluster::events::Events;
+use crate::cluster::events::EventLog;
 use crate::cluster::health::Health;
 use crate::cluster::membership::Membership;
-use crate::cluster::registration::Registration;
-use crate::cluster::requests::Requests;
-use crate::cluster::take_over::TakeOver;
+use crate::cluster::registration::IdentityWriter;
+use crate::cluster::requests::AdminRequests;
+use crate::cluster::take_over::TakeOverState;
 use crate::context::local::LocalNode;
 use crate::context::mailbox::Mailbox;
-use crate::context::volume::Volume;
+use crate::context::volume::VolumeMonitor;
 use crate::driver::leader::Leadership;
 
 pub(crate) struct Driver {
     pub(crate) local: LocalNode,
     pub(crate) replica: Replica,
-    pub(crate) volume: Volume,
+    pub(crate) volume: VolumeMonitor,
     pub(crate) inbox: Inbox,
-    pub(crate) registration: Registration,
+    pub(crate) registration: IdentityWriter,
     pub(crate) mailbox: Mailbox,
     /// The worker thread that compresses backups. It is separate so that backups never delay a
     /// snapshot.
@@ -47,14 +47,14 @@ pub(crate) struct Driver {
     /// When this node last finished sending a backup to a client, in Unix milliseconds.
     pub(crate) backed_up_ms: Option<u64>,
     pub(crate) membership: Membership,
-    pub(crate) requests: Requests,
-    pub(crate) take_over: TakeOver,
+    pub(crate) requests: AdminRequests,
+    pub(crate) take_over: TakeOverState,
     pub(crate) health: Health,
-    pub(crate) events: Events,
+    pub(crate) events: EventLog,
     pub(crate) channels: Hub,
     pub(crate) tracking: Tracking,
     pub(crate) watchers: Watchers,
-    pub(crate) history: History,
+    pub(crate) history: RevisionAges,
     pub(crate) leadership: Leadership,
 }
 

@@ -40,11 +40,11 @@ use quorate_replica::FatalError;
 use quorate_replica::observer::SimulationObserver;
 use tokio::sync::oneshot;
 
-use crate::clients::pubsub::channels::NodeChannels;
+use crate::clients::pubsub::channels::NodePubSub;
 use crate::cluster::membership::joins::is_no_learner;
 use crate::cluster::status::status;
 use crate::context::config::Config;
-use crate::context::outcome::Outcome;
+use crate::context::outcome::AdminResult;
 use crate::context::start_error::StartError;
 use crate::driver::Driver;
 use crate::driver::admission::{PeerAdmission, add_member};
@@ -53,7 +53,7 @@ use crate::driver::open::{self, OpenedDir};
 use crate::node::bootstrap::bootstrap_together;
 use crate::node::joining::{join, seek};
 use crate::node::session::NodeSession;
-use crate::node::watch_stream::NodeStream;
+use crate::node::watch_stream::NodeWatchStream;
 
 /// A handle to one member of a Raft group. It is confined to one thread, and is cheap to clone.
 #[derive(Clone)]
@@ -246,7 +246,7 @@ impl Node {
 
     /// Submits an administrative request for the leader to execute, and returns a receiver for the
     /// result.
-    pub(crate) fn ask_leader(&self, request: AdminRequest) -> oneshot::Receiver<Outcome> {
+    pub(crate) fn ask_leader(&self, request: AdminRequest) -> oneshot::Receiver<AdminResult> {
         let (reply_sender, answer) = oneshot::channel();
         let Driver { local, replica, membership, health, requests, .. } =
             &mut *self.driver.borrow_mut();
@@ -348,11 +348,15 @@ impl Api for Node {
     }
 
     fn back_up(&self, consistency: Consistency) -> BackupFuture {
-        Box::pin(backup::back_up(self.clone(), consistency, backup::Reader::Client))
+        Box::pin(backup::back_up(self.clone(), consistency, backup::ConsumerKind::Client))
     }
 
     fn back_up_on_schedule(&self) -> BackupFuture {
-        Box::pin(backup::back_up(self.clone(), Consistency::Linearizable, backup::Reader::Schedule))
+        Box::pin(backup::back_up(
+            self.clone(),
+            Consistency::Linearizable,
+            backup::ConsumerKind::Schedule,
+        ))
     }
 
     fn export(&self, export: ExportOptions, consistency: Consistency) -> BackupFuture {
@@ -404,7 +408,7 @@ impl Api for Node {
 
     fn channels(&self) -> Rc<dyn Channels> {
         let hub = self.driver.borrow().channels.clone();
-        Rc::new(NodeChannels { driver: Rc::clone(&self.driver), hub })
+        Rc::new(NodePubSub { driver: Rc::clone(&self.driver), hub })
     }
 
     fn tracking(&self) -> TrackingStats {
@@ -420,7 +424,7 @@ impl Api for Node {
     }
 
     fn watch(&self, acl_version: AclVersion) -> Result<Box<dyn WatchStream>, Error> {
-        Ok(Box::new(NodeStream::open(&self.driver, acl_version)?))
+        Ok(Box::new(NodeWatchStream::open(&self.driver, acl_version)?))
     }
 
     fn administer(&self, request: AdminRequest) -> AdminFuture {

@@ -26,7 +26,9 @@ pub use quorate_keyspace::snapshot::{DatabaseCounts, KeyCounts};
 use quorate_keyspace::snapshot::{
     PartSink, RestoreError as Stream, StreamPart, StreamSplitter, StreamWriter,
 };
-pub use quorate_node::backup::{BackupError, BlockReader, Contents, Header, Part, START_BYTES};
+pub use quorate_node::backup::{
+    BackupError, BlockReader, Header, START_BYTES, ShardSummary, TableOfContents,
+};
 use quorate_node::directory::{ApplyError, Member, StateMachine, clear_away, clear_engine};
 use quorate_node::identity::{self, Identity};
 pub use quorate_node::shards::cluster_of_shard;

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_keyspace::snapshot::{CountsReader, DatabaseCounts, KeyCounts};
-use quorate_node::backup::{BackupError, BlockReader, Contents};
+use quorate_node::backup::{BackupError, BlockReader, TableOfContents};
 
 /// The record of the databases ends within this many bytes of a group's snapshot stream.
 const COUNTED_BYTES_MIN: u64 = 4096;
@@ -52,7 +52,7 @@ impl BackupCounts {
 /// [`BackupError`].
 pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
     let mut block_reader = BlockReader::new(input)?;
-    let Contents { shards, versioned_keys, .. } = block_reader.contents();
+    let TableOfContents { shards, versioned_keys, .. } = block_reader.contents();
     match shards.iter().map(|part| part.keys).reduce(u64::saturating_add) {
         Some(keys) => Ok(KeyCounts { keys, versioned_keys: Some(*versioned_keys) }),
         None => Ok(read_part(&mut block_reader, 0)?.census().counts),
@@ -69,7 +69,7 @@ pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
 /// [`BackupError`].
 pub fn census(input: &mut dyn Read) -> Result<BackupCounts, BackupError> {
     let mut block_reader = BlockReader::new(input)?;
-    let Contents { shards: parts, versioned_keys, map, census, .. } =
+    let TableOfContents { shards: parts, versioned_keys, map, census, .. } =
         block_reader.contents().clone();
     if parts.is_empty() {
         let group = read_part(&mut block_reader, READ_BYTES_MAX)?.census();

@@ -18,10 +18,10 @@ pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
 /// A state that is being written.
 pub(crate) struct StateWriter {
     mark: SnapshotMetadata,
-    target: Target,
+    target: StateSink,
 }
 
-enum Target {
+enum StateSink {
     File(SnapshotStore, Box<SnapshotWriter>),
     Engine(Box<Restore>),
 }
@@ -42,12 +42,12 @@ impl StateWriter {
         mark: SnapshotMetadata,
     ) -> Result<Self, RestoreError> {
         let target = if factory.kind() == EngineKind::Disk {
-            Target::Engine(Box::new(Restore::new(factory.fresh(&dir.join(ENGINE_DIR))?)))
+            StateSink::Engine(Box::new(Restore::new(factory.fresh(&dir.join(ENGINE_DIR))?)))
         } else {
             let dir = dir.join("snapshots");
             let store = SnapshotStore::open(Arc::clone(&env.disk), &dir, GROUP).map_err(failed)?;
             let writer = store.writer(&mark).map_err(failed)?;
-            Target::File(store, Box::new(writer))
+            StateSink::File(store, Box::new(writer))
         };
         Ok(Self { mark, target })
     }
@@ -58,8 +58,8 @@ impl StateWriter {
     /// The device failed.
     pub(crate) fn write(&mut self, piece: &[u8]) -> Result<(), RestoreError> {
         match &mut self.target {
-            Target::File(_, writer) => writer.write(piece).map_err(failed),
-            Target::Engine(restore) => restore.feed(piece),
+            StateSink::File(_, writer) => writer.write(piece).map_err(failed),
+            StateSink::Engine(restore) => restore.feed(piece),
         }
     }
 
@@ -69,19 +69,19 @@ impl StateWriter {
     /// The device failed.
     pub(crate) fn finish(self) -> Result<(), RestoreError> {
         match self.target {
-            Target::File(store, writer) => {
+            StateSink::File(store, writer) => {
                 writer.finish().and_then(|_| store.prune()).map_err(failed)
             }
-            Target::Engine(restore) => seal(restore.finish()?, &self.mark),
+            StateSink::Engine(restore) => seal(restore.finish()?, &self.mark),
         }
     }
 
     /// Discards the partially written state.
     pub(crate) fn abandon(self) {
         match self.target {
-            Target::File(_, writer) => writer.abandon(),
+            StateSink::File(_, writer) => writer.abandon(),
             // Dropping the engine discards a state that was not sealed.
-            Target::Engine(restore) => drop(restore),
+            StateSink::Engine(restore) => drop(restore),
         }
     }
 }

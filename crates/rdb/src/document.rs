@@ -14,19 +14,21 @@ use quorate_json::{Budget, Document, Path, PrintOptions};
 
 use crate::error::Cause;
 use crate::format::{LENGTH_64_BITS, form, module};
-use crate::piece::Piece;
+use crate::piece::ValuePiece;
 
 /// Parses JSON text into the only piece of a document.
 ///
 /// # Errors
 /// The text is not JSON, or exceeds a limit.
-pub fn parse(text: &[u8]) -> Result<Piece, Cause> {
+pub fn parse(text: &[u8]) -> Result<ValuePiece, Cause> {
     let parsed = quorate_json::parse(text, usize::MAX, &mut Budget::default());
-    parsed.map(Piece::Json).map_err(|error| Cause::Unsupported(format!("this document: {error}")))
+    parsed
+        .map(ValuePiece::Json)
+        .map_err(|error| Cause::Unsupported(format!("this document: {error}")))
 }
 
 /// Parses the CBOR of RedisJSON 8.8 into the only piece of a document.
-pub(crate) fn parse_cbor(bytes: &[u8]) -> Result<Piece, Cause> {
+pub(crate) fn parse_cbor(bytes: &[u8]) -> Result<ValuePiece, Cause> {
     parse(&cbor::to_json(bytes)?)
 }
 

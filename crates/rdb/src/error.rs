@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use crate::piece::Quoted;
+use crate::piece::QuotedName;
 
 /// The reason why RDB data cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +31,7 @@ pub enum Cause {
     /// The data uses a type or feature that Quorate does not support, such as "an array".
     #[error("Quorate can't hold {0}")]
     Unsupported(String),
-    /// A payload exceeds the limit of [`crate::Dump::within`].
+    /// A payload exceeds the limit of [`crate::DumpReader::within`].
     #[error("the payload decompresses to more than {0} bytes")]
     UnpacksBeyond(usize),
     /// A key, value or command exceeds a size limit.
@@ -74,7 +74,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some((db, name)) = &self.key {
-            write!(f, "key {} of database {db}, ", Quoted(name))?;
+            write!(f, "key {} of database {db}, ", QuotedName(name))?;
         }
         write!(f, "at byte {}: {}", self.offset, self.cause)
     }

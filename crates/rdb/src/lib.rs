@@ -1,7 +1,7 @@
 //! Reads and writes the RDB files and DUMP payloads of Redis and Valkey (`docs/design/backups.md`).
 //!
-//! A value of any size is represented as a sequence of chunks called [`Piece`]s, regardless of how
-//! the server encoded it.
+//! A value of any size is represented as a sequence of chunks called [`ValuePiece`]s, regardless of
+//! how the server encoded it.
 //!
 //! ```text
 //!   file ──► Reader ─┐            ┌─► Rebuild ──► commands
@@ -28,10 +28,10 @@ mod write;
 pub use error::{Cause, Error};
 pub use format::Version;
 pub use piece::{
-    Consumer, Entry, Field, Group, Id, Key, Kind, PendingEntry, Piece, PieceSize, Quoted,
-    StreamMeta,
+    Consumer, Entry, Field, Group, Id, KeyMeta, Kind, PendingEntry, PieceSize, QuotedName,
+    StreamMeta, ValuePiece,
 };
 pub use quorate_api::backup::Target;
-pub use read::{Dump, Item, Reader};
+pub use read::{DumpReader, Item, Reader};
 pub use rebuild::CommandBuilder;
-pub use write::{GroupPart, Joiner, UnsupportedValue, ValueSummary, Writer, dump};
+pub use write::{FileMerger, GroupPart, UnsupportedValue, ValueSummary, Writer, dump};

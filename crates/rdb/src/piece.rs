@@ -37,7 +37,7 @@ impl Kind {
 
 /// A key without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Key {
+pub struct KeyMeta {
     /// The key's database number, which may exceed Quorate's highest database.
     pub db: u64,
     /// The key's name.
@@ -53,7 +53,7 @@ pub struct Key {
 ///
 /// A stream has any number of `Entries`, then `Counters`, then its groups.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Piece {
+pub enum ValuePiece {
     /// A whole string.
     String(Vec<u8>),
     /// The next elements of a list.
@@ -181,7 +181,7 @@ pub struct PendingEntry {
     pub count: u64,
 }
 
-impl Piece {
+impl ValuePiece {
     /// Returns the type of the value to which this piece belongs.
     #[must_use]
     pub fn kind(&self) -> Kind {
@@ -259,13 +259,13 @@ impl PieceSize {
 
 /// Formats a name for a message: quoted, escaped to ASCII, and truncated if it is long.
 #[derive(Clone, Copy, Debug)]
-pub struct Quoted<'a>(pub &'a [u8]);
+pub struct QuotedName<'a>(pub &'a [u8]);
 
-impl Quoted<'_> {
+impl QuotedName<'_> {
     pub(crate) const BYTES_MAX: usize = 200;
 }
 
-impl fmt::Display for Quoted<'_> {
+impl fmt::Display for QuotedName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.split_at_checked(Self::BYTES_MAX) {
             Some((front, [_, ..])) => write!(f, "\"{}\"...", front.escape_ascii()),

@@ -11,7 +11,7 @@ mod stream;
 mod template;
 mod value;
 
-pub use dump::Dump;
+pub use dump::DumpReader;
 pub(crate) use dump::unframed;
 pub use file::{Item, Reader};
 pub(crate) use input::Input;

@@ -4,7 +4,7 @@ use quorate_api::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId, OwnedArgs, Span, command};
 
 use crate::error::Cause;
-use crate::piece::Piece;
+use crate::piece::ValuePiece;
 use crate::words;
 
 /// Translates the pieces of one value. The first command replaces whatever the key holds.
@@ -34,13 +34,13 @@ impl<'a> CommandBuilder<'a> {
     ///
     /// # Errors
     /// The command would exceed a limit.
-    pub fn command(&mut self, piece: &Piece) -> Result<Option<OwnedArgs>, Cause> {
+    pub fn command(&mut self, piece: &ValuePiece) -> Result<Option<OwnedArgs>, Cause> {
         within("the key", self.key.len(), KEY_BYTES_MAX)?;
         let deadline = self.deadline_ms.map(|ms| ms.to_string());
         let deadline = deadline.as_ref().map(String::as_bytes);
         match piece {
-            Piece::Producers(_) => Ok(None),
-            Piece::String(value) => {
+            ValuePiece::Producers(_) => Ok(None),
+            ValuePiece::String(value) => {
                 within("a string", value.len(), VALUE_BYTES_MAX)?;
                 let expiry = deadline.into_iter().flat_map(|deadline| [b"PXAT", deadline]);
                 Ok(Some(OwnedArgs::new([b"SET", self.key, value].into_iter().chain(expiry))))

@@ -19,7 +19,7 @@
 use quorate_api::stream_fields;
 
 use crate::format::{UNKNOWN, known};
-use crate::piece::{Consumer, Entry, Group, Id, PendingEntry, Piece, StreamMeta};
+use crate::piece::{Consumer, Entry, Group, Id, PendingEntry, StreamMeta, ValuePiece};
 
 const ENTRY: u8 = 0;
 const GROUP: u8 = 1;
@@ -30,9 +30,9 @@ const PENDING: u8 = 3;
 const HASH_TIMES: &str = "hash-times";
 
 /// Returns the type name under which a command accepts `pieces`, which belong to one value.
-pub(crate) fn type_of(pieces: &[Piece]) -> &'static str {
-    let has_deadline = |piece: &Piece| match piece {
-        Piece::Hash(fields) => fields.iter().any(|field| field.deadline_ms.is_some()),
+pub(crate) fn type_of(pieces: &[ValuePiece]) -> &'static str {
+    let has_deadline = |piece: &ValuePiece| match piece {
+        ValuePiece::Hash(fields) => fields.iter().any(|field| field.deadline_ms.is_some()),
         _ => false,
     };
     match pieces.first() {
@@ -43,12 +43,12 @@ pub(crate) fn type_of(pieces: &[Piece]) -> &'static str {
 
 /// Passes the type name and then the encoded arguments for `pieces` to `put`. The pieces must
 /// belong to one collection.
-pub fn of(pieces: &[Piece], put: &mut dyn FnMut(&[u8])) {
+pub fn of(pieces: &[ValuePiece], put: &mut dyn FnMut(&[u8])) {
     let kind = type_of(pieces);
     put(kind.as_bytes());
     if kind == "stream" {
         let counters = pieces.iter().find_map(|piece| match piece {
-            Piece::Counters(StreamMeta { last, deleted, added }) => {
+            ValuePiece::Counters(StreamMeta { last, deleted, added }) => {
                 Some([&last.to_bytes()[..], &deleted.to_bytes(), &added.to_be_bytes()].concat())
             }
             _ => None,
@@ -58,33 +58,35 @@ pub fn of(pieces: &[Piece], put: &mut dyn FnMut(&[u8])) {
     let mut open_group = None;
     for piece in pieces {
         match piece {
-            Piece::List(elements) => elements.iter().for_each(|element| put(element)),
-            Piece::Set(members) => members.iter().flat_map(|it| [it, &b""[..]]).for_each(&mut *put),
-            Piece::Zset(members) => members.iter().for_each(|(member, score)| {
+            ValuePiece::List(elements) => elements.iter().for_each(|element| put(element)),
+            ValuePiece::Set(members) => {
+                members.iter().flat_map(|it| [it, &b""[..]]).for_each(&mut *put);
+            }
+            ValuePiece::Zset(members) => members.iter().for_each(|(member, score)| {
                 put(member);
                 put(&score.to_be_bytes());
             }),
-            Piece::Hash(fields) => fields.iter().for_each(|field| {
+            ValuePiece::Hash(fields) => fields.iter().for_each(|field| {
                 put(&field.name);
                 put(&field.value);
                 if kind == HASH_TIMES {
                     put(field.deadline_ms.unwrap_or(0).to_string().as_bytes());
                 }
             }),
-            Piece::Entries(entries) => entries.iter().for_each(|entry| {
+            ValuePiece::Entries(entries) => entries.iter().for_each(|entry| {
                 let mut word = [&[ENTRY][..], &entry.id.to_bytes()].concat();
                 entry.fields.iter().for_each(|field| stream_fields::put(&mut word, field));
                 put(&word);
             }),
-            Piece::Group(group) => {
+            ValuePiece::Group(group) => {
                 if open_group.replace(&group.name) != Some(&group.name) {
                     let read = group.read.unwrap_or(UNKNOWN).to_be_bytes();
                     put(&[&[GROUP][..], &group.last.to_bytes(), &read, &group.name].concat());
                 }
                 group.consumers.iter().for_each(|consumer| of_consumer(consumer, put));
             }
-            Piece::Json(document) => put(document.root().as_bytes()),
-            Piece::String(_) | Piece::Counters(_) | Piece::Producers(_) => {}
+            ValuePiece::Json(document) => put(document.root().as_bytes()),
+            ValuePiece::String(_) | ValuePiece::Counters(_) | ValuePiece::Producers(_) => {}
         }
     }
 }
@@ -101,13 +103,13 @@ fn of_consumer(consumer: &Consumer, put: &mut dyn FnMut(&[u8])) {
 
 /// Decodes a document from its command argument. Returns `None` if the argument is malformed.
 #[must_use]
-pub fn document(word: &[u8]) -> Option<Piece> {
+pub fn document(word: &[u8]) -> Option<ValuePiece> {
     let root = quorate_json::validate(word, &mut quorate_json::Budget::default()).ok()?;
-    Some(Piece::Json(root.to_document()))
+    Some(ValuePiece::Json(root.to_document()))
 }
 
 /// Decodes a whole stream from its command arguments. Returns `None` if they are malformed.
-pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<Piece>> {
+pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<ValuePiece>> {
     let first = &mut words.next()?;
     let counters = StreamMeta { last: id(first)?, deleted: id(first)?, added: number(first)? };
     let (mut entries, mut groups) = (Vec::new(), Vec::<Group>::new());
@@ -140,8 +142,10 @@ pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<Piece>> {
             _ => return None,
         }
     }
-    let entries = (!entries.is_empty()).then_some(Piece::Entries(entries));
-    let rest = [Piece::Counters(counters)].into_iter().chain(groups.into_iter().map(Piece::Group));
+    let entries = (!entries.is_empty()).then_some(ValuePiece::Entries(entries));
+    let rest = [ValuePiece::Counters(counters)]
+        .into_iter()
+        .chain(groups.into_iter().map(ValuePiece::Group));
     Some(entries.into_iter().chain(rest).collect())
 }
 

@@ -10,18 +10,18 @@ mod value;
 use quorate_api::backup::Target;
 
 pub use file::Writer;
-pub use joiner::Joiner;
+pub use joiner::FileMerger;
 pub use stream::GroupPart;
 pub use value::ValueSummary;
 
 use self::value::Encoder;
 use crate::crc;
 use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS, form};
-use crate::piece::{Piece, Quoted};
+use crate::piece::{QuotedName, ValuePiece};
 
 /// The error for a key whose value the RDB format of the [`Target`] cannot represent.
 #[derive(Debug, thiserror::Error)]
-#[error("key {} of database {db} has {what}", Quoted(name))]
+#[error("key {} of database {db} has {what}", QuotedName(name))]
 pub struct UnsupportedValue {
     db: u64,
     name: Vec<u8>,
@@ -31,7 +31,7 @@ pub struct UnsupportedValue {
 /// Encodes all `pieces` of a value as a DUMP payload, with the oldest RDB version that supports its
 /// encoding.
 #[must_use]
-pub fn dump(pieces: &[Piece]) -> Vec<u8> {
+pub fn dump(pieces: &[ValuePiece]) -> Vec<u8> {
     let mut value_summary = ValueSummary::default();
     pieces.iter().for_each(|piece| value_summary.add(piece));
     let target =

@@ -43,7 +43,7 @@ use quorate_consensus::{
     GroupId, GroupOutput, Index, NodeId, Pace, PossiblyLostEntry, SharedLog, SnapshotMetadata,
 };
 use quorate_env::Env;
-use quorate_keyspace::WorkDone;
+use quorate_keyspace::WorkUnits;
 
 use crate::commands::apply::queue::ApplyQueue;
 use crate::commands::propose::free_space::DataLimitTracker;
@@ -213,7 +213,7 @@ impl Replica {
             log,
             group: None,
             machine,
-            spent_before_swap: WorkDone::default(),
+            spent_before_swap: WorkUnits::default(),
             timestamp: TimestampClock::default(),
             timestamp_wanted_ms: 0,
             availability: Availability::new(start.waits_for, now),
@@ -297,7 +297,7 @@ impl Replica {
 
     /// Ends an event loop iteration. Returns true if its budget was used up, so work may remain.
     /// `besides` returns the node's own work, which is added to the total for the observer.
-    pub fn end_turn(&mut self, besides: impl FnOnce() -> WorkDone) -> bool {
+    pub fn end_turn(&mut self, besides: impl FnOnce() -> WorkUnits) -> bool {
         let was_spent = self.tickets().catch_up() || self.is_turn_spent();
         self.local.note_spent();
         let mut spent = std::mem::take(&mut self.local.spent_before_swap);

@@ -19,7 +19,7 @@ use crate::session::offloading::CommandRewriteJob;
 use crate::session::tapping::MultiKeyWait;
 use crate::subscribing::SubscribeProgress;
 use crate::transaction::{ExecReplyMerger, QueuedTransaction};
-use crate::worker::{Job, PermitFuture};
+use crate::worker::{JobHandle, PermitFuture};
 
 /// Converts the node's replica count into the reply to WAIT.
 fn replicas(reply: AdminReply) -> Reply {
@@ -57,7 +57,7 @@ pub(crate) enum StallReason {
     Translating(CommandRewriteJob),
     /// EXEC is waiting while the worker thread rewrites queued commands, such as RESTORE, into
     /// commands that the node implements.
-    TranslatingMulti(Job<QueuedTransaction>),
+    TranslatingMulti(JobHandle<QueuedTransaction>),
     /// The worker thread has too many jobs, so the connection is waiting for a permit to add one.
     Worker(PermitFuture),
     /// A SUBSCRIBE or UNSUBSCRIBE is being executed in several steps.

@@ -20,7 +20,7 @@ const COMMAND_OVERHEAD_BYTES: usize = 192;
 
 /// How strongly the node's memory pool restricts the buffers of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum BufferPoolPressure {
+enum PoolPressure {
     None,
     /// The memory pool is busy, so the connection of a client that reads slowly pauses instead of
     /// buffering more replies.
@@ -57,7 +57,7 @@ pub(crate) struct BufferAccounting {
     /// The memory pool's highest pressure during this poll of the connection. The value is reset
     /// only between polls, because nothing would wake a paused connection if the pressure dropped
     /// unnoticed.
-    pressure: BufferPoolPressure,
+    pressure: PoolPressure,
     /// The connection has requested more memory from the pool during this poll.
     has_waited: bool,
     /// The connection has had to wait for memory since a group of commands last completed.
@@ -75,7 +75,7 @@ impl BufferAccounting {
             open_group: 0,
             unsent: 0,
             output_reserved: 0,
-            pressure: BufferPoolPressure::None,
+            pressure: PoolPressure::None,
             has_waited: false,
             was_queued: false,
         }
@@ -107,7 +107,7 @@ impl BufferAccounting {
 
     #[inline]
     fn is_above_share(&self) -> bool {
-        self.pressure == BufferPoolPressure::AboveShare
+        self.pressure == PoolPressure::AboveShare
     }
 
     /// Returns whether the connection has so many `unsent` reply bytes that its client must read
@@ -115,9 +115,9 @@ impl BufferAccounting {
     #[inline]
     pub(crate) fn is_too_much_unsent(&self, unsent: usize) -> bool {
         let unsent_max = match self.pressure {
-            BufferPoolPressure::None => return false,
-            BufferPoolPressure::PoolBusy => OUTPUT_BYTES_PAUSE,
-            BufferPoolPressure::AboveShare => UNREAD_BYTES_FREE,
+            PoolPressure::None => return false,
+            PoolPressure::PoolBusy => OUTPUT_BYTES_PAUSE,
+            PoolPressure::AboveShare => UNREAD_BYTES_FREE,
         };
         unsent >= unsent_max.max(self.output_reserved)
     }
@@ -229,8 +229,8 @@ impl BufferAccounting {
 
     #[inline]
     pub(crate) fn begin_turn(&mut self) {
-        if self.pressure != BufferPoolPressure::None {
-            self.pressure = BufferPoolPressure::None;
+        if self.pressure != PoolPressure::None {
+            self.pressure = PoolPressure::None;
             self.update();
         }
     }
@@ -260,14 +260,14 @@ impl BufferAccounting {
         }
     }
 
-    fn current_pressure(&self) -> BufferPoolPressure {
+    fn current_pressure(&self) -> PoolPressure {
         let pool = self.account().pool();
         if self.charge.is_overdrawn() || self.account().must_pause() {
-            BufferPoolPressure::AboveShare
+            PoolPressure::AboveShare
         } else if pool.used() > pool.limit() / (BUFFER_POOL_BYTES_MAX / UNREAD_BYTES_EASY) {
-            BufferPoolPressure::PoolBusy
+            PoolPressure::PoolBusy
         } else {
-            BufferPoolPressure::None
+            PoolPressure::None
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct NumericSetting<'a> {
 }
 
 /// A validated change of a setting. Calling the function applies the change.
-pub(crate) type ApplyConfigChangeFn<'a> = Box<dyn FnOnce() + 'a>;
+pub(crate) type ApplyChangeFn<'a> = Box<dyn FnOnce() + 'a>;
 
 impl PerThreadServer {
     pub(crate) fn own(&self) -> [NumericSetting<'_>; 4] {
@@ -97,7 +97,7 @@ impl PerThreadServer {
         &'a self,
         name: &'a str,
         value: &str,
-    ) -> Result<ApplyConfigChangeFn<'a>, String> {
+    ) -> Result<ApplyChangeFn<'a>, String> {
         if let Some(own) = self.own().into_iter().find(|own| own.name == name) {
             let number = usize::try_from(own.definition.parse_config(value)?).unwrap_or(usize::MAX);
             if own.definition.name == MAX_CONNECTIONS.name {

@@ -16,7 +16,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_api::command::{self, Family, Flags};
-use quorate_api::delivery::{ClientPresence, Pop, Popped, Recipient, UndeliveredPops};
+use quorate_api::delivery::{
+    BlockingPop, ClientPresence, PoppedElements, Recipient, UndeliveredPops,
+};
 use quorate_api::{Answer, Args, Spec};
 use quorate_env::clock::Sleep;
 use quorate_env::peer::{PeerState, PeerWatch};
@@ -49,7 +51,7 @@ impl Recipient for ClientInfo {
 
 /// What a connection must do before its next write to the socket.
 #[derive(Default)]
-enum PreWriteSocketCheck {
+enum PreWriteCheck {
     #[default]
     Nothing,
     /// A blocking command was submitted, so other threads need access to the socket's state.
@@ -70,7 +72,7 @@ enum PreWriteSocketCheck {
 pub(crate) struct PopDelivery {
     undelivered: UndeliveredPops,
     submitted_at: Mono,
-    step: PreWriteSocketCheck,
+    step: PreWriteCheck,
     /// The client has finished sending, but has proved that it still reads.
     is_half_closed: bool,
 }
@@ -78,17 +80,17 @@ pub(crate) struct PopDelivery {
 impl PopDelivery {
     /// Returns whether the output may be written without first checking the client's socket.
     pub(crate) fn is_idle(&self) -> bool {
-        matches!(self.step, PreWriteSocketCheck::Nothing)
+        matches!(self.step, PreWriteCheck::Nothing)
     }
 
     /// Returns whether later commands must wait for a check of the client's socket. If the client
     /// has disconnected, the preceding blocking pop is undone.
     pub(crate) fn holds_commands(&self) -> bool {
-        !matches!(self.step, PreWriteSocketCheck::Nothing | PreWriteSocketCheck::WatchSocket)
+        !matches!(self.step, PreWriteCheck::Nothing | PreWriteCheck::WatchSocket)
     }
 
     /// Marks the pending blocking pop as answered, and returns the popped elements in its `answer`.
-    pub(crate) fn take_popped(&mut self, answer: &Answer) -> Option<Popped> {
+    pub(crate) fn take_popped(&mut self, answer: &Answer) -> Option<PoppedElements> {
         self.undelivered.outstanding.take()?.popped(answer.as_ref().ok()?)
     }
 }
@@ -103,9 +105,9 @@ impl Session {
         // Never undo a pop whose reply CLIENT REPLY suppresses: the client wants the element to be
         // discarded.
         self.delivery.undelivered.outstanding =
-            Pop::of(self.db, spec, args).filter(|_| !self.muted);
+            BlockingPop::of(self.db, spec, args).filter(|_| !self.muted);
         self.delivery.submitted_at = self.server.env.clock.now();
-        self.delivery.step = PreWriteSocketCheck::WatchSocket;
+        self.delivery.step = PreWriteCheck::WatchSocket;
     }
 
     /// Remembers the `popped` elements until their reply, which was just appended, is written, so
@@ -113,14 +115,14 @@ impl Session {
     ///
     /// If an error has replaced the reply, the elements return to their key when the connection
     /// closes.
-    pub(crate) fn track_reply(&mut self, popped: Popped, is_replaced: bool) {
+    pub(crate) fn track_reply(&mut self, popped: PoppedElements, is_replaced: bool) {
         if is_replaced {
             return self.delivery.undelivered.popped.push(popped);
         }
         self.replies.output.mark_popped(popped);
         let waited = self.server.env.clock.now().since(self.delivery.submitted_at);
         let may_be_half_closed = !self.profile.in_wait.get() && waited < HALF_CLOSED_WAIT_MAX;
-        self.delivery.step = PreWriteSocketCheck::CheckSocket { may_be_half_closed };
+        self.delivery.step = PreWriteCheck::CheckSocket { may_be_half_closed };
     }
 
     /// Makes the pops with unwritten replies final if the next command may depend on them. After
@@ -156,34 +158,28 @@ impl Session {
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut Box<dyn Stream>,
-    ) -> Poll<io::Result<PreWriteSocketCheck>> {
+    ) -> Poll<io::Result<PreWriteCheck>> {
         let socket = self.profile.socket.get_or_init(|| PeerWatch::attach(stream));
-        if matches!(self.delivery.step, PreWriteSocketCheck::WatchSocket) {
-            return Poll::Ready(Ok(PreWriteSocketCheck::Nothing));
+        if matches!(self.delivery.step, PreWriteCheck::WatchSocket) {
+            return Poll::Ready(Ok(PreWriteCheck::Nothing));
         }
         Poll::Ready(match (socket.state(), &mut self.delivery.step) {
-            (PeerState::Open, _) => Ok(PreWriteSocketCheck::Nothing),
-            (PeerState::Finished, _) if self.delivery.is_half_closed => {
-                Ok(PreWriteSocketCheck::Nothing)
+            (PeerState::Open, _) => Ok(PreWriteCheck::Nothing),
+            (PeerState::Finished, _) if self.delivery.is_half_closed => Ok(PreWriteCheck::Nothing),
+            (PeerState::Finished, PreWriteCheck::CheckSocket { may_be_half_closed: true }) => {
+                Ok(PreWriteCheck::SendByte(0))
             }
-            (
-                PeerState::Finished,
-                PreWriteSocketCheck::CheckSocket { may_be_half_closed: true },
-            ) => Ok(PreWriteSocketCheck::SendByte(0)),
-            (PeerState::Finished, PreWriteSocketCheck::SendByte(TEST_BYTES)) => {
+            (PeerState::Finished, PreWriteCheck::SendByte(TEST_BYTES)) => {
                 self.delivery.is_half_closed = true;
-                Ok(PreWriteSocketCheck::Nothing)
+                Ok(PreWriteCheck::Nothing)
             }
-            (PeerState::Finished, PreWriteSocketCheck::SendByte(sent)) => {
+            (PeerState::Finished, PreWriteCheck::SendByte(sent)) => {
                 ready!(self.replies.output.poll_send_byte(cx, stream))?;
-                Ok(PreWriteSocketCheck::AwaitReset(
-                    *sent + 1,
-                    self.server.env.clock.sleep(RESET_TIMEOUT),
-                ))
+                Ok(PreWriteCheck::AwaitReset(*sent + 1, self.server.env.clock.sleep(RESET_TIMEOUT)))
             }
-            (PeerState::Finished, PreWriteSocketCheck::AwaitReset(sent, timeout)) => {
+            (PeerState::Finished, PreWriteCheck::AwaitReset(sent, timeout)) => {
                 ready!(timeout.as_mut().poll(cx));
-                Ok(PreWriteSocketCheck::SendByte(*sent))
+                Ok(PreWriteCheck::SendByte(*sent))
             }
             (PeerState::Finished | PeerState::Reset, _) => Err(io::ErrorKind::BrokenPipe.into()),
         })

@@ -12,7 +12,7 @@ use quorate_env::Mono;
 use crate::access::AuthState;
 use crate::atomic::ThreadSafeCell;
 use crate::diagnostics::REDACTED;
-use crate::diagnostics::sight::{DataCategory, HIDDEN_ADDR, ViewPermissions};
+use crate::diagnostics::sight::{DiagnosticKind, HIDDEN_ADDR, ViewPermissions};
 use crate::server::PerThreadServer;
 
 /// The default number of ACL LOG entries, as in Redis.
@@ -80,11 +80,11 @@ impl Denial {
         match self.reason {
             DenialReason::Auth | DenialReason::Command => true,
             DenialReason::Key if self.is_versioned => {
-                view_permissions.has(DataCategory::VersionedKeys)
+                view_permissions.has(DiagnosticKind::VersionedKeys)
             }
             DenialReason::Key => reader.may_know(&self.object),
             DenialReason::Channel => {
-                view_permissions.has(DataCategory::ChannelNames) || reader.may_reach(&self.object)
+                view_permissions.has(DiagnosticKind::ChannelNames) || reader.may_reach(&self.object)
             }
         }
     }
@@ -179,7 +179,7 @@ impl AclLog {
         let one = |row: &AclLogEntry| {
             let last = &row.last;
             let is_own = last.user == own;
-            let client = match view_permissions.has(DataCategory::Clients) {
+            let client = match view_permissions.has(DiagnosticKind::Clients) {
                 true => view_permissions.client_line(last.client.clone(), &own),
                 false => format!("addr={HIDDEN_ADDR}"),
             };
@@ -193,7 +193,7 @@ impl AclLog {
                 ),
                 field(
                     "username",
-                    name(&last.user, is_own || view_permissions.has(DataCategory::Users)),
+                    name(&last.user, is_own || view_permissions.has(DiagnosticKind::Users)),
                 ),
                 field("age-seconds", Reply::Double(now.since(last.at).as_secs_f64())),
                 field("client-info", text(&client)),

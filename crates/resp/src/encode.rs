@@ -1,7 +1,7 @@
 //! Encodes replies as RESP2 or RESP3 into a reusable buffer.
 
 use quorate_api::double::DoubleText;
-use quorate_api::encoded::{EncodedList, Shape};
+use quorate_api::encoded::{EncodedList, ReplyShape};
 pub(crate) use quorate_api::encoded::{put_bulk, put_header};
 use quorate_api::{Answer, Reply};
 
@@ -92,10 +92,10 @@ fn put_double(out: &mut Vec<u8>, text: &[u8]) {
 /// Appends a list whose elements are already encoded as RESP2.
 fn put_list(out: &mut Vec<u8>, protocol: Protocol, list: EncodedList<'_>) {
     match (protocol, list.shape) {
-        (Protocol::Resp2, _) | (_, Shape::Array) => put_header(out, b'*', list.count),
-        (_, Shape::Set) => put_header(out, b'~', list.count),
-        (_, Shape::Map) => put_header(out, b'%', list.count / 2),
-        (_, Shape::Scored) => {
+        (Protocol::Resp2, _) | (_, ReplyShape::Array) => put_header(out, b'*', list.count),
+        (_, ReplyShape::Set) => put_header(out, b'~', list.count),
+        (_, ReplyShape::Map) => put_header(out, b'%', list.count / 2),
+        (_, ReplyShape::Scored) => {
             put_header(out, b'*', list.count / 2);
             for (member, score) in list.pairs() {
                 put_header(out, b'*', 2);
@@ -226,22 +226,24 @@ mod tests {
 
     #[test]
     fn an_encoded_list_is_sent_like_the_reply_that_it_stands_for() {
-        for (shape, pairs) in [Shape::Array, Shape::Set, Shape::Map, Shape::Scored]
-            .into_iter()
-            .flat_map(|shape| [(shape, 0), (shape, 150)])
+        for (shape, pairs) in
+            [ReplyShape::Array, ReplyShape::Set, ReplyShape::Map, ReplyShape::Scored]
+                .into_iter()
+                .flat_map(|shape| [(shape, 0), (shape, 150)])
         {
             let mut encoder = ListEncoder::default();
             for n in 0..pairs {
                 encoder.bulk(&b"\r\n".repeat(n));
                 match shape {
-                    Shape::Array => encoder.named(b"id", 2, [&b""[..], b"v"].into_iter()),
-                    Shape::Set | Shape::Map => encoder.bulk(b"7"),
-                    Shape::Scored => encoder.score(1.0 / n as f64),
+                    ReplyShape::Array => encoder.named(b"id", 2, [&b""[..], b"v"].into_iter()),
+                    ReplyShape::Set | ReplyShape::Map => encoder.bulk(b"7"),
+                    ReplyShape::Scored => encoder.score(1.0 / n as f64),
                 }
             }
             let list = encoder.finish(shape);
             let expanded = encoded::expand(list.clone());
-            let id = if shape == Shape::Scored { CommandId::Zrange } else { CommandId::Hgetall };
+            let id =
+                if shape == ReplyShape::Scored { CommandId::Zrange } else { CommandId::Hgetall };
             let reshaped = command::spec(id).resp3(expanded.clone());
             assert_eq!(both(&list), [both(&expanded)[0].clone(), both(&reshaped)[1].clone()]);
         }

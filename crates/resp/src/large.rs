@@ -160,7 +160,7 @@ impl ChunkedEncoder {
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::encoded::{ListEncoder, Shape};
+    use quorate_api::encoded::{ListEncoder, ReplyShape};
 
     use super::*;
 
@@ -181,7 +181,7 @@ mod tests {
         ]);
         let mut encoder = ListEncoder::default();
         encoder.bulk(b"member");
-        let (empty, encoded) = (Reply::Map(Vec::new()), encoder.finish(Shape::Set));
+        let (empty, encoded) = (Reply::Map(Vec::new()), encoder.finish(ReplyShape::Set));
         let reply = Reply::Array(vec![map, set, long(), empty, lines, encoded, Reply::Ok]);
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
             let mut expected = Vec::new();

@@ -55,7 +55,7 @@ mod words;
 use quorate_env::worker;
 
 pub use client::{Client, ClientError};
-pub use commands::save::{SaveOptions, StoreDump};
+pub use commands::save::{SaveOptions, StoreDumpFn};
 pub use commands::save_rules::SaveRules;
 pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;

@@ -25,7 +25,7 @@ pub(crate) struct ValidatedChange {
 
 /// A callback that raises the open file limit for the given number of connections, and returns how
 /// many connections are possible.
-pub type RaiseFileLimit = Rc<dyn Fn(usize) -> usize>;
+pub type RaiseFileLimitFn = Rc<dyn Fn(usize) -> usize>;
 
 /// Returns the certificates that the node uses at the moment.
 pub type CertificateProvider = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
@@ -104,7 +104,7 @@ pub struct Options {
     /// The initial connection limit. CONFIG SET maxclients changes it.
     pub connections_max: usize,
     /// Called by CONFIG SET maxclients. If `None`, the open file limit is not checked.
-    pub raise_file_limit: Option<RaiseFileLimit>,
+    pub raise_file_limit: Option<RaiseFileLimitFn>,
     /// Additional settings for CONFIG, such as `port`, `bind`, `dir` and `maxmemory`. Each replaces
     /// any built-in setting of the same name.
     pub settings: Vec<ConfigParameter>,

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::delivery::Popped;
+use quorate_api::delivery::PoppedElements;
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_env::Stream;
 use tokio::io::AsyncWrite;
@@ -50,11 +50,11 @@ enum OutputChunk {
     Large(Box<ChunkedEncoder>, usize),
     /// Marks the end of a blocking pop's reply, and holds the popped elements. While the marker is
     /// queued, the client cannot have received the whole reply, so a disconnect can undo the pop.
-    Popped(Box<Popped>),
+    Popped(Box<PoppedElements>),
 }
 
 impl OutputChunk {
-    /// Returns the chunk's encoded bytes, which are empty for `Large` and `Popped`.
+    /// Returns the chunk's encoded bytes, which are empty for `Large` and `PoppedElements`.
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Own(bytes) => bytes,
@@ -71,7 +71,7 @@ impl OutputChunk {
         match self {
             Self::Own(bytes) => bytes.capacity(),
             Self::Shared(_) => 0,
-            Self::Popped(_) => size_of::<Popped>(),
+            Self::Popped(_) => size_of::<PoppedElements>(),
             Self::Large(_, left) => *left,
         }
     }
@@ -104,7 +104,7 @@ pub(crate) struct OutputBuffer {
 }
 
 /// The [`OutputBuffer`] of a connection that is moving to another thread.
-pub(crate) struct MigratingOutputBuffer {
+pub(crate) struct MigratingOutput {
     full: VecDeque<OutputChunk>,
     last: Vec<u8>,
     sent: usize,
@@ -123,13 +123,13 @@ impl OutputBuffer {
         }
     }
 
-    pub(crate) fn detach(mut self) -> MigratingOutputBuffer {
+    pub(crate) fn detach(mut self) -> MigratingOutput {
         let full = std::mem::take(&mut self.full);
-        MigratingOutputBuffer { full, last: std::mem::take(&mut self.last), sent: self.sent }
+        MigratingOutput { full, last: std::mem::take(&mut self.last), sent: self.sent }
     }
 
-    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: MigratingOutputBuffer) -> Self {
-        let MigratingOutputBuffer { full, last, sent } = detached;
+    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: MigratingOutput) -> Self {
+        let MigratingOutput { full, last, sent } = detached;
         let full_bytes = full.iter().map(OutputChunk::len).sum();
         let full_capacity = full.iter().map(OutputChunk::capacity).sum();
         let markers = full.iter().filter(|piece| matches!(piece, OutputChunk::Popped(_))).count();
@@ -193,7 +193,7 @@ impl OutputBuffer {
 
     /// Records that the blocking pop's reply that was just appended contains the `popped` elements,
     /// so that a disconnect before the reply is sent can undo the pop.
-    pub(crate) fn mark_popped(&mut self, popped: Popped) {
+    pub(crate) fn mark_popped(&mut self, popped: PoppedElements) {
         if self.full.is_empty() {
             // The reply is normally sent in this poll, so queue its buffer without shrinking it,
             // which keeps the buffer reusable.
@@ -217,12 +217,12 @@ impl OutputBuffer {
     /// them back into their keys.
     pub(crate) fn forget_popped(&mut self) {
         self.full.retain(|piece| !matches!(piece, OutputChunk::Popped(_)));
-        self.full_capacity -= std::mem::take(&mut self.markers) * size_of::<Popped>();
+        self.full_capacity -= std::mem::take(&mut self.markers) * size_of::<PoppedElements>();
     }
 
     /// Discards the output, and returns the popped elements whose replies were not completely
     /// written.
-    pub(crate) fn discard(&mut self) -> Vec<Popped> {
+    pub(crate) fn discard(&mut self) -> Vec<PoppedElements> {
         let mut unsent = Vec::new();
         for piece in self.full.drain(..) {
             match piece {

@@ -22,12 +22,12 @@ use crate::stats;
 const GOODBYE_TIME: Duration = Duration::from_secs(1);
 
 /// Keeps a connection in the registry, whichever thread serves the connection.
-struct ClientRegistryGuard<'a> {
+struct RegistryGuard<'a> {
     server: &'a PerThreadServer,
     id: u64,
 }
 
-impl Drop for ClientRegistryGuard<'_> {
+impl Drop for RegistryGuard<'_> {
     fn drop(&mut self) {
         self.server.shared.registry.leave(self.id);
         self.server.unauthenticated.leave(self.id);
@@ -44,14 +44,11 @@ fn unmapped(addr: String) -> String {
     }
 }
 
-fn open(
-    server: &Rc<PerThreadServer>,
-    stream: Box<dyn Stream>,
-) -> (Connection, ClientRegistryGuard<'_>) {
+fn open(server: &Rc<PerThreadServer>, stream: Box<dyn Stream>) -> (Connection, RegistryGuard<'_>) {
     let now = server.env.clock.now();
     let (peer, local) = (unmapped(stream.peer_addr()), unmapped(stream.local_addr()));
     let profile = server.shared.registry.enter(peer, local, now);
-    let registration = ClientRegistryGuard { server, id: profile.id };
+    let registration = RegistryGuard { server, id: profile.id };
     (Connection::new(Rc::clone(server), profile, stream), registration)
 }
 

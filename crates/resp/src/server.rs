@@ -26,7 +26,7 @@ use crate::diagnostics::Diagnostics;
 use crate::diagnostics::hot_keys::HotKeySampler;
 use crate::fronts::sharing::MainThreadSnapshot;
 use crate::fronts::{ConnectionThreadApi, ThreadHandle};
-use crate::options::{CertificateProvider, ConfigParameter, Options, RaiseFileLimit};
+use crate::options::{CertificateProvider, ConfigParameter, Options, RaiseFileLimitFn};
 use crate::registry::ClientRegistry;
 pub use crate::serve::{serve, turn_away};
 use crate::settings;
@@ -117,7 +117,7 @@ pub struct PerThreadServer {
     pub(crate) started_ms: u64,
     pub(crate) settings: RefCell<Vec<ConfigParameter>>,
     pub(crate) connections_max: ThreadSafeCell<usize>,
-    pub(crate) raise_file_limit: Option<RaiseFileLimit>,
+    pub(crate) raise_file_limit: Option<RaiseFileLimitFn>,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: ThreadSafeCell<usize>,
     /// The cache invalidations queued for each target of CLIENT TRACKING REDIRECT, by its client

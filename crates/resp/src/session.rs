@@ -36,7 +36,7 @@ use crate::subscriptions::Subscriptions;
 use crate::tracking::{LastRequestKind, TrackingState};
 use crate::transaction::QueuedTransaction;
 use crate::watches::WatchedKeys;
-use crate::worker::{Job, Permit};
+use crate::worker::{JobHandle, Permit};
 
 /// How many message deliveries a publisher may cause per poll before it yields to subscribers.
 pub(crate) const TURN_COPIES_MAX: usize = 4 * 1024;
@@ -71,7 +71,7 @@ pub(crate) struct Session {
     pub(crate) replies: ReplyQueue,
     /// The worker thread's running job, if any, that converts the node's next large response into a
     /// reply and computes the reply's encoded size.
-    pub(crate) preparing: Option<Job<offloading::SizedResponse>>,
+    pub(crate) preparing: Option<JobHandle<offloading::SizedResponse>>,
     /// The encoded size of the current response, if the worker thread has measured it.
     measured_bytes: Option<usize>,
     /// The bytes of commands, such as RESTORE, that this poll of the connection has rewritten into

@@ -8,7 +8,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_api::Reply;
-use quorate_script::{Callee, CompiledLibraries, Host, Interpreter, Limits, LogLevel, StopReason};
+use quorate_script::{
+    CompiledLibraries, FunctionRef, Host, Interpreter, Limits, LogLevel, StopReason,
+};
 
 struct Counter;
 
@@ -89,7 +91,7 @@ fn main() {
             |n| format!("redis.register_function('f{n}', function(KEYS, ARGV) {LIMITER} end)\n");
         let code = format!("#!lua name=lib\n{top}\n{}", (0..50).map(register).collect::<String>());
         let (sha, code) = (quorate_script::sha1_hex(code.as_bytes()), Bytes::from(code));
-        let callee = Callee { name: b"f0", sha: &sha, compiled: &compiled };
+        let callee = FunctionRef { name: b"f0", sha: &sha, compiled: &compiled };
         measure(name, rounds, || {
             machine.session(|lua| lua.call(callee, || Ok(code.clone()), &keys, &args, Counter).0)
         });

@@ -19,7 +19,7 @@ pub(crate) struct Analysis {
 
 /// Examines the dump of a chunk.
 pub(crate) fn examine(dump: &[u8]) -> Analysis {
-    let examined = Dump::open(dump).and_then(|mut dump| {
+    let examined = DumpReader::open(dump).and_then(|mut dump| {
         let is_stateless = is_stateless(&dump.prototype()?).unwrap_or(false);
         Some(Analysis { is_stateless, constant_bytes: dump.constant_bytes })
     });
@@ -215,12 +215,12 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
 
 /// The unread rest of a dump written by Lua's `ldump.c`. Numbers have this machine's sizes and byte
 /// order.
-struct Dump<'a> {
+struct DumpReader<'a> {
     rest: &'a [u8],
     constant_bytes: usize,
 }
 
-impl<'a> Dump<'a> {
+impl<'a> DumpReader<'a> {
     const INT_BYTES: usize = 4;
 
     fn open(dump: &'a [u8]) -> Option<Self> {

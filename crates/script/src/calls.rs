@@ -12,7 +12,7 @@ use crate::convert::{LuaReply, error_table, truncated};
 use crate::failure::{RaisedError, cut};
 use crate::host::{Host, LogLevel};
 use crate::meter::{
-    AbortReason, COPIED_BYTES_PER_STEP, Request, VALUE_BYTES, VALUE_STEPS, unlimited,
+    AbortReason, COPIED_BYTES_PER_STEP, HostRequest, VALUE_BYTES, VALUE_STEPS, unlimited,
 };
 use crate::number::with_digits;
 use crate::run::RunState;
@@ -31,9 +31,9 @@ const NUMBER_BYTES_MAX: usize = 32;
 const COMMAND_STEPS: usize = 600;
 const LOG_STEPS: usize = 10_000;
 
-fn request(value: Option<&Value>) -> Option<Request> {
+fn request(value: Option<&Value>) -> Option<HostRequest> {
     let Some(Value::LightUserData(marker)) = value else { return None };
-    [Request::Quietly, Request::Log, Request::GoOn, Request::Check]
+    [HostRequest::Quietly, HostRequest::Log, HostRequest::GoOn, HostRequest::Check]
         .into_iter()
         .find(|it| it.marker() == *marker)
 }
@@ -81,15 +81,15 @@ impl<'a, H: Host> HostBridge<'a, H> {
         }
         let values = &*values.make_contiguous();
         match request {
-            None | Some(Request::Quietly) => {
+            None | Some(HostRequest::Quietly) => {
                 unlimited(lua, || self.call(lua, values, request.is_some()))
             }
-            Some(Request::Log) => self.log(lua, values).map(|()| Value::Nil),
-            Some(Request::Check) => {
+            Some(HostRequest::Log) => self.log(lua, values).map(|()| Value::Nil),
+            Some(HostRequest::Check) => {
                 let may = self.with_words(lua, values, |host, words| host.may(words))?;
                 may.map(Value::Boolean).map_err(|why| RaisedError::Reply(why.into()).into())
             }
-            Some(Request::GoOn) => {
+            Some(HostRequest::GoOn) => {
                 self.go_on(values.first().and_then(Value::as_usize).unwrap_or(1));
                 Ok(Value::Nil)
             }
@@ -235,6 +235,6 @@ pub(crate) fn check_command(run: &RunState, mut args: MultiValue) -> mlua::Resul
         return Err(RaisedError::Reply(line.to_vec()).into());
     }
     let host = run.meter.host.borrow().clone();
-    args.push_front(Value::LightUserData(Request::Check.marker()));
+    args.push_front(Value::LightUserData(HostRequest::Check.marker()));
     host.map_or(Ok(true), |host| host.call(args))
 }

@@ -7,14 +7,14 @@ use quorate_api::limits::{NESTING_MAX, OUTPUT_BYTES_MAX};
 use quorate_api::{Reply, ReplyError, double};
 
 use crate::failure::{RaisedError, TOO_LARGE};
-use crate::meter::{COPIED_BYTES_PER_STEP, Meter, TABLE_STEPS, VALUE_STEPS};
+use crate::meter::{COPIED_BYTES_PER_STEP, ResourceMeter, TABLE_STEPS, VALUE_STEPS};
 use crate::run::RunState;
 
 /// A command reply that is converted to a Lua value.
 pub(crate) struct LuaReply<'a> {
     pub(crate) reply: &'a Reply,
     pub(crate) resp3: bool,
-    pub(crate) meter: &'a Meter,
+    pub(crate) meter: &'a ResourceMeter,
 }
 
 impl<'a> IntoLua for LuaReply<'a> {
@@ -116,14 +116,14 @@ pub(crate) fn reply(
     fields: &ReplyFields,
     value: &Value,
 ) -> mlua::Result<Reply> {
-    Conversion { lua, run, fields, bytes: 0, memory_bytes: 0 }.reply(value, NESTING_MAX - 1)
+    ReplyConverter { lua, run, fields, bytes: 0, memory_bytes: 0 }.reply(value, NESTING_MAX - 1)
 }
 
 fn refused(why: &str) -> mlua::Error {
     RaisedError::Text(why.into()).into()
 }
 
-struct Conversion<'a> {
+struct ReplyConverter<'a> {
     lua: &'a Lua,
     run: &'a RunState,
     fields: &'a ReplyFields,
@@ -133,7 +133,7 @@ struct Conversion<'a> {
     memory_bytes: usize,
 }
 
-impl Conversion<'_> {
+impl ReplyConverter<'_> {
     /// Checks the limits and charges for a part of the reply before that part is allocated.
     #[inline]
     fn add(&mut self, bytes: usize, memory_bytes: usize) -> mlua::Result<()> {

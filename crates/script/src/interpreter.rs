@@ -10,7 +10,7 @@ use bytes::Bytes;
 use mlua::{Function, HookTriggers, Lua, RegistryKey, Table, Value, VmState};
 use quorate_api::{Reply, ReplyError};
 
-pub use self::functions::{Callee, CompiledLibraries};
+pub use self::functions::{CompiledLibraries, FunctionRef};
 use crate::cache::Cache;
 use crate::calls::HostBridge;
 use crate::convert::{self, ReplyFields};

@@ -36,7 +36,7 @@ mod shebang;
 mod text;
 
 pub use host::{Host, LogLevel, StopReason};
-pub use interpreter::{Callee, CompiledLibraries, Interpreter, Limits, Session};
+pub use interpreter::{CompiledLibraries, FunctionRef, Interpreter, Limits, Session};
 pub use meter::QUESTION_STEPS;
 pub use shebang::{Flags, flags};
 

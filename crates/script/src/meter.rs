@@ -2,9 +2,9 @@
 //! whether the script may continue.
 //!
 //! Lua's hook counts only instructions, but a single instruction can copy megabytes. Automatic
-//! garbage collection is therefore disabled, and [`Meter::settle`] runs the collector instead.
-//! Memory usage can then only grow between two of its calls, and the growth equals the amount that
-//! the script has allocated.
+//! garbage collection is therefore disabled, and [`ResourceMeter::settle`] runs the collector
+//! instead. Memory usage can then only grow between two of its calls, and the growth equals the
+//! amount that the script has allocated.
 //!
 //! Reading the VM's memory usage costs as much as converting a value. Small charges and small
 //! allocations are therefore only added up, until their sum is worth a look at the VM.
@@ -67,14 +67,14 @@ const UNASKED_MAX: u32 = 16;
 
 /// The first argument of host requests other than `redis.call`. Scripts can't create such a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Request {
+pub(crate) enum HostRequest {
     Quietly = 1,
     Log = 2,
     GoOn = 3,
     Check = 4,
 }
 
-impl Request {
+impl HostRequest {
     pub(crate) fn marker(self) -> LightUserData {
         LightUserData(std::ptr::without_provenance_mut(self as usize))
     }
@@ -95,7 +95,7 @@ pub(crate) type LuaText<'a> = Either<&'a str, LuaBytes<'a>>;
 /// Bytes that are charged to the meter when they are converted to a Lua string.
 pub(crate) struct LuaBytes<'a> {
     bytes: &'a [u8],
-    meter: &'a Meter,
+    meter: &'a ResourceMeter,
 }
 
 impl IntoLua for LuaBytes<'_> {
@@ -105,7 +105,7 @@ impl IntoLua for LuaBytes<'_> {
 }
 
 #[derive(Default)]
-pub(crate) struct Meter {
+pub(crate) struct ResourceMeter {
     /// The Lua function that forwards requests to the host.
     pub(crate) host: RefCell<Option<Function>>,
     pub(crate) end: RefCell<Option<AbortReason>>,
@@ -137,7 +137,7 @@ pub(crate) struct Meter {
     owed_bytes: Cell<Option<usize>>,
 }
 
-impl Meter {
+impl ResourceMeter {
     /// Resets the meter for a script of `text_bytes`, which bounds the size of its constants.
     pub(crate) fn begin(&self, lua: &Lua, text_bytes: usize) {
         self.end.replace(None);
@@ -249,7 +249,7 @@ impl Meter {
         unlimited(lua, || lua.create_string(bytes))
     }
 
-    /// Like [`Meter::string`], for a string that is stored in a table.
+    /// Like [`ResourceMeter::string`], for a string that is stored in a table.
     #[inline]
     pub(crate) fn text<'a>(&'a self, bytes: &'a [u8]) -> LuaText<'a> {
         let unsettled = self.unsettled_steps.get() + copy_steps(bytes.len());
@@ -370,7 +370,7 @@ impl Meter {
             }
         }
         let host = self.host.borrow().clone();
-        let question = (Request::GoOn.marker(), steps / QUESTION_STEPS);
+        let question = (HostRequest::GoOn.marker(), steps / QUESTION_STEPS);
         if host.is_none_or(|host| unlimited(lua, || host.call::<()>(question)).is_ok()) {
             self.steps.set(steps % QUESTION_STEPS);
             self.unasked.set(0);
@@ -394,7 +394,8 @@ fn copy_steps(bytes: usize) -> usize {
 }
 
 /// Runs `work` without the VM's memory limit. This is faster, because mlua then needs no protection
-/// against failed allocations. `work` must check its allocations with [`Meter::make_space`].
+/// against failed allocations. `work` must check its allocations with
+/// [`ResourceMeter::make_space`].
 pub(crate) fn unlimited<T>(lua: &Lua, work: impl FnOnce() -> mlua::Result<T>) -> mlua::Result<T> {
     limited(lua, 0, work)
 }

@@ -8,7 +8,7 @@ use quorate_api::limits::ENTRY_BYTES_MAX;
 use crate::arguments::{text, whole};
 use crate::convert::truncated;
 use crate::failure::RaisedError;
-use crate::meter::{LuaText, Meter, TABLE_STEPS, VALUE_STEPS};
+use crate::meter::{LuaText, ResourceMeter, TABLE_STEPS, VALUE_STEPS};
 use crate::pack::RESULTS_MAX;
 use crate::run::RunState;
 
@@ -245,7 +245,7 @@ fn unpack(
 
 struct Reader<'a> {
     lua: &'a Lua,
-    meter: &'a Meter,
+    meter: &'a ResourceMeter,
     rest: &'a [u8],
 }
 

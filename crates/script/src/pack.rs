@@ -8,7 +8,7 @@ use quorate_api::limits::VALUE_BYTES_MAX;
 
 use crate::arguments::{number, text};
 use crate::failure::RaisedError;
-use crate::meter::{Meter, VALUE_STEPS};
+use crate::meter::{ResourceMeter, VALUE_STEPS};
 use crate::run::RunState;
 
 /// Creates the `struct` library table.
@@ -41,7 +41,7 @@ enum Item {
 /// A parser for a format string, with the options that the format has set so far.
 struct Format<'a> {
     lua: &'a Lua,
-    meter: &'a Meter,
+    meter: &'a ResourceMeter,
     function: &'static str,
     rest: &'a [u8],
     big_endian: bool,

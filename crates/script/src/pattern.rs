@@ -54,7 +54,7 @@ pub(crate) struct Matcher<'a, E> {
     go_on: &'a mut dyn FnMut(usize) -> Result<(), E>,
 }
 
-type Outcome<T, E> = Result<T, Failure<E>>;
+type MatchResult<T, E> = Result<T, Failure<E>>;
 
 impl<'a, E> Matcher<'a, E> {
     pub(crate) fn new(
@@ -66,7 +66,11 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// The range of the first match at or after `from`. An anchored match begins at `from`.
-    pub(crate) fn find(&mut self, from: usize, anchored: bool) -> Outcome<Option<Range<usize>>, E> {
+    pub(crate) fn find(
+        &mut self,
+        from: usize,
+        anchored: bool,
+    ) -> MatchResult<Option<Range<usize>>, E> {
         let first = if anchored || from > self.text.len() { None } else { self.first_item()? };
         let mut start = from;
         while start <= self.text.len() {
@@ -88,7 +92,7 @@ impl<'a, E> Matcher<'a, E> {
 
     /// Returns the position in the pattern of the character, class or set that every match begins
     /// with, if there is one.
-    fn first_item(&mut self) -> Outcome<Option<Range<usize>>, E> {
+    fn first_item(&mut self) -> MatchResult<Option<Range<usize>>, E> {
         let p = usize::from(self.at(0) == Some(b'('));
         if let (None | Some(b'(' | b')' | b'$'), _)
         | (Some(b'%'), Some(b'b' | b'f' | b'0'..=b'9')) = (self.at(p), self.at(p + 1))
@@ -101,7 +105,7 @@ impl<'a, E> Matcher<'a, E> {
 
     /// Counts the consecutive characters from `s` that match the item between `p` and `end`, or
     /// that do not match it if `fits` is false.
-    fn run_length(&mut self, s: usize, p: usize, end: usize, fits: bool) -> Outcome<usize, E> {
+    fn run_length(&mut self, s: usize, p: usize, end: usize, fits: bool) -> MatchResult<usize, E> {
         // A set is slow to test, so fewer characters are tested between two reports.
         let is_set = end - p > 2;
         let chunk_bytes =
@@ -129,7 +133,7 @@ impl<'a, E> Matcher<'a, E> {
     pub(crate) fn found(
         &self,
         whole: &Range<usize>,
-    ) -> Outcome<impl Iterator<Item = CaptureValue> + Clone, E> {
+    ) -> MatchResult<impl Iterator<Item = CaptureValue> + Clone, E> {
         if self.captures.iter().any(|capture| matches!(capture, Capture::Open(_))) {
             return Err("unfinished capture".into());
         }
@@ -146,7 +150,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     #[inline]
-    fn step(&mut self, steps: usize) -> Outcome<(), E> {
+    fn step(&mut self, steps: usize) -> MatchResult<(), E> {
         self.steps += steps;
         if self.steps < REPORTED_STEPS_MIN {
             return Ok(());
@@ -160,7 +164,7 @@ impl<'a, E> Matcher<'a, E> {
 
     /// Matches the pattern from offset `p` against the text from offset `s`, and returns the
     /// match's end.
-    fn matches(&mut self, s: usize, p: usize) -> Outcome<Option<usize>, E> {
+    fn matches(&mut self, s: usize, p: usize) -> MatchResult<Option<usize>, E> {
         if self.depth >= DEPTH_MAX {
             return Err("pattern too complex".into());
         }
@@ -170,7 +174,7 @@ impl<'a, E> Matcher<'a, E> {
         end
     }
 
-    fn run(&mut self, mut s: usize, mut p: usize) -> Outcome<Option<usize>, E> {
+    fn run(&mut self, mut s: usize, mut p: usize) -> MatchResult<Option<usize>, E> {
         loop {
             self.step(1)?;
             let Some(byte) = self.at(p) else { return Ok(Some(s)) };
@@ -227,7 +231,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// Greedy repetition: tries the longest run first.
-    fn longest(&mut self, s: usize, p: usize, end: usize) -> Outcome<Option<usize>, E> {
+    fn longest(&mut self, s: usize, p: usize, end: usize) -> MatchResult<Option<usize>, E> {
         let count = self.run_length(s, p, end, true)?;
         for count in (0..=count).rev() {
             if let Some(end) = self.matches(s + count, end + 1)? {
@@ -238,7 +242,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// Lazy repetition: tries the shortest run first.
-    fn shortest(&mut self, mut s: usize, p: usize, end: usize) -> Outcome<Option<usize>, E> {
+    fn shortest(&mut self, mut s: usize, p: usize, end: usize) -> MatchResult<Option<usize>, E> {
         loop {
             if let Some(end) = self.matches(s, end + 1)? {
                 return Ok(Some(end));
@@ -251,7 +255,7 @@ impl<'a, E> Matcher<'a, E> {
         }
     }
 
-    fn open(&mut self, capture: Capture, s: usize, p: usize) -> Outcome<Option<usize>, E> {
+    fn open(&mut self, capture: Capture, s: usize, p: usize) -> MatchResult<Option<usize>, E> {
         if self.captures.len() >= CAPTURES_MAX {
             return Err("too many captures".into());
         }
@@ -264,7 +268,7 @@ impl<'a, E> Matcher<'a, E> {
         Ok(end)
     }
 
-    fn close(&mut self, s: usize, p: usize) -> Outcome<Option<usize>, E> {
+    fn close(&mut self, s: usize, p: usize) -> MatchResult<Option<usize>, E> {
         let open = self.captures.iter().rposition(|capture| matches!(capture, Capture::Open(_)));
         let Some((level, Capture::Open(from))) =
             open.and_then(|at| Some((at, *self.captures.get(at)?)))
@@ -286,7 +290,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// Matches `%bxy`: the text from an `x` to its balancing `y`.
-    fn balance(&mut self, s: usize, p: usize) -> Outcome<Option<usize>, E> {
+    fn balance(&mut self, s: usize, p: usize) -> MatchResult<Option<usize>, E> {
         let (Some(open), Some(close)) = (self.at(p), self.at(p + 1)) else {
             return Err("unbalanced pattern".into());
         };
@@ -311,7 +315,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// `%1`: matches an earlier capture again.
-    fn again(&mut self, s: usize, digit: u8) -> Outcome<Option<usize>, E> {
+    fn again(&mut self, s: usize, digit: u8) -> MatchResult<Option<usize>, E> {
         let capture = usize::from(digit).checked_sub(usize::from(b'1'));
         let Some(Capture::Closed(from, to)) = capture.and_then(|at| self.captures.get(at)) else {
             return Err("invalid capture index".into());
@@ -324,7 +328,7 @@ impl<'a, E> Matcher<'a, E> {
 
     /// The position after the character, class or set at `p`.
     #[inline]
-    fn class_end(&mut self, p: usize) -> Outcome<usize, E> {
+    fn class_end(&mut self, p: usize) -> MatchResult<usize, E> {
         match self.at(p) {
             Some(b'%') if self.at(p + 1).is_none() => {
                 Err("malformed pattern (ends with '%')".into())

@@ -8,13 +8,13 @@ use mlua::{Function, IntoLuaMulti, Lua, MultiValue, Value};
 
 use crate::json::settings::Settings;
 use crate::library::Registrations;
-use crate::meter::{CALL_STEPS, Meter, VALUE_STEPS};
+use crate::meter::{CALL_STEPS, ResourceMeter, VALUE_STEPS};
 use crate::random::Random;
 
 /// The state of the running script that native functions need.
 #[derive(Default)]
 pub(crate) struct RunState {
-    pub(crate) meter: Meter,
+    pub(crate) meter: ResourceMeter,
     pub(crate) resp3: Cell<bool>,
     pub(crate) random: Cell<Random>,
     /// The error that ended the script, and its location.

@@ -10,7 +10,7 @@ use crate::arguments::{as_text, whole};
 use crate::calls;
 use crate::failure::{self, RaisedError, SANDBOX_NAME};
 use crate::json::Cjson;
-use crate::meter::Request;
+use crate::meter::HostRequest;
 use crate::run::RunState;
 use crate::{bits, json, library, msgpack, pack, text};
 
@@ -65,8 +65,8 @@ pub(crate) fn open(run: &Rc<RunState>) -> mlua::Result<(Lua, Sandbox)> {
 
 fn natives(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
     let native = lua.create_table()?;
-    native.set("QUIETLY", Request::Quietly.marker())?;
-    native.set("LOG", Request::Log.marker())?;
+    native.set("QUIETLY", HostRequest::Quietly.marker())?;
+    native.set("LOG", HostRequest::Log.marker())?;
     let at = Rc::clone(run);
     native.set("charge", lua.create_function(move |lua, steps| at.meter.charge(lua, steps))?)?;
     native.set("collect", run.function(lua, |lua, run, _| run.meter.collect(lua))?)?;

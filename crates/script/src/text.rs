@@ -9,7 +9,7 @@ use mlua::{BorrowedBytes, Either, IntoLuaMulti, Lua, LuaString, Table, Value, Va
 use crate::arguments::{self, as_text, kind, whole};
 use crate::convert::truncated;
 use crate::failure::RaisedError;
-use crate::meter::{Meter, VALUE_BYTES, VALUE_STEPS, unlimited};
+use crate::meter::{ResourceMeter, VALUE_BYTES, VALUE_STEPS, unlimited};
 use crate::number::{LUA_PRECISION, general, is_printed_in_full, with_digits};
 use crate::pattern::{CaptureValue, Failure, Matcher};
 use crate::run::RunState;
@@ -24,7 +24,7 @@ const BATCH_MATCHES_MAX: usize = 16;
 const AHEAD_STEPS_MAX: usize = 1024;
 
 /// The reason why the meter has stopped a match. It is boxed to keep the matcher's results small.
-type Stop = Box<mlua::Error>;
+type MatchAbort = Box<mlua::Error>;
 
 /// Adds the functions to `string` and `table`, and the helpers from which `sandbox.lua` builds
 /// `string.gsub` and `string.gmatch`.
@@ -48,22 +48,22 @@ fn add<R: IntoLuaMulti + 'static>(
     run: &Rc<RunState>,
     to: &Table,
     name: &'static str,
-    function: fn(&Call<'_>) -> mlua::Result<R>,
+    function: fn(&CallArgs<'_>) -> mlua::Result<R>,
 ) -> mlua::Result<()> {
     let function = move |lua: &Lua, run: &RunState, args: &[Value]| {
-        function(&Call { lua, meter: &run.meter, name, args })
+        function(&CallArgs { lua, meter: &run.meter, name, args })
     };
     to.set(name, run.function(lua, function)?)
 }
 
-struct Call<'a> {
+struct CallArgs<'a> {
     lua: &'a Lua,
-    meter: &'a Meter,
+    meter: &'a ResourceMeter,
     name: &'static str,
     args: &'a [Value],
 }
 
-impl Call<'_> {
+impl CallArgs<'_> {
     fn text(&self, position: usize) -> mlua::Result<BorrowedBytes> {
         arguments::text(self.lua, self.args, position, self.name)
     }
@@ -76,7 +76,7 @@ impl Call<'_> {
         self.meter.append(self.lua, out, bytes.unwrap_or_default())
     }
 
-    fn matched(&self, steps: usize) -> Result<(), Stop> {
+    fn matched(&self, steps: usize) -> Result<(), MatchAbort> {
         self.meter.charge(self.lua, steps * MATCHER_STEPS).map_err(Box::new)
     }
 
@@ -87,7 +87,7 @@ impl Call<'_> {
         }
     }
 
-    fn failed(&self, failure: Failure<Stop>) -> mlua::Error {
+    fn failed(&self, failure: Failure<MatchAbort>) -> mlua::Error {
         match failure {
             Failure::Pattern(why) => RaisedError::text(self.lua, why),
             Failure::Stopped(error) => *error,
@@ -118,7 +118,7 @@ fn place(at: usize) -> Value {
 }
 
 /// `string.find` and `string.match`.
-fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
+fn search(call: &CallArgs<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     let (text, pattern) = (call.text(0)?, call.text(1)?);
     // A negative position counts from the end.
     let from = call.number(2, 1)?;
@@ -166,7 +166,7 @@ fn position(text: &[u8], wanted: &[u8]) -> Option<usize> {
 }
 
 /// `string.rep`. Returns at once for an empty string, and refuses a result that is too long.
-fn repeat(call: &Call<'_>) -> mlua::Result<LuaString> {
+fn repeat(call: &CallArgs<'_>) -> mlua::Result<LuaString> {
     let text = call.text(0)?;
     let count = whole(call.lua, call.args.get(1).unwrap_or(&Value::Nil), 2, call.name)?;
     let count = usize::try_from(truncated(count)).unwrap_or_default();
@@ -181,7 +181,7 @@ fn repeat(call: &Call<'_>) -> mlua::Result<LuaString> {
 }
 
 /// `string.byte`.
-fn bytes(call: &Call<'_>) -> mlua::Result<Variadic<u8>> {
+fn bytes(call: &CallArgs<'_>) -> mlua::Result<Variadic<u8>> {
     let text = call.text(0)?;
     let length = i64::try_from(text.len()).unwrap_or(i64::MAX);
     // A negative position counts from the end.
@@ -198,7 +198,7 @@ fn bytes(call: &Call<'_>) -> mlua::Result<Variadic<u8>> {
 }
 
 /// `string.lower`, `string.upper` and `string.reverse`.
-fn changed(call: &Call<'_>, change: fn(&mut [u8])) -> mlua::Result<LuaString> {
+fn changed(call: &CallArgs<'_>, change: fn(&mut [u8])) -> mlua::Result<LuaString> {
     let mut out = Vec::new();
     call.append(&mut out, Some(&call.text(0)?))?;
     change(&mut out);
@@ -206,7 +206,7 @@ fn changed(call: &Call<'_>, change: fn(&mut [u8])) -> mlua::Result<LuaString> {
 }
 
 /// `table.concat`.
-fn join(call: &Call<'_>) -> mlua::Result<LuaString> {
+fn join(call: &CallArgs<'_>) -> mlua::Result<LuaString> {
     let has_separator = call.args.get(1).is_some_and(|separator| !separator.is_nil());
     let separator = has_separator.then(|| call.text(1)).transpose()?;
     let Some(Value::Table(table)) = call.args.first() else {
@@ -246,7 +246,7 @@ fn join(call: &Call<'_>) -> mlua::Result<LuaString> {
 }
 
 /// `string.gsub` with a string as the replacement.
-fn substitute(call: &Call<'_>) -> mlua::Result<(LuaString, i64)> {
+fn substitute(call: &CallArgs<'_>) -> mlua::Result<(LuaString, i64)> {
     let (text, pattern, by) = (call.text(0)?, call.text(1)?, call.args.get(2));
     let Some(by) = by.map(|by| as_text(call.lua, by)).transpose()?.flatten() else {
         return Err(RaisedError::argument(
@@ -288,7 +288,7 @@ fn substitute(call: &Call<'_>) -> mlua::Result<(LuaString, i64)> {
 
 /// Appends `by`, in which `%0` is the whole match and `%1` the first capture.
 fn insert(
-    call: &Call<'_>,
+    call: &CallArgs<'_>,
     out: &mut Vec<u8>,
     text: &[u8],
     by: &[u8],
@@ -317,7 +317,7 @@ fn insert(
 /// For `string.gmatch`: returns the captures of the next matches at or after a position in one
 /// list, the list's length, the number of captures per match, and the position at which the search
 /// continues, or nil if there are no more matches.
-fn batch(call: &Call<'_>) -> mlua::Result<(Option<Table>, usize, usize, Option<usize>)> {
+fn batch(call: &CallArgs<'_>) -> mlua::Result<(Option<Table>, usize, usize, Option<usize>)> {
     let (text, pattern) = (call.text(0)?, call.text(1)?);
     let from = usize::try_from(call.number(2, 1)? - 1).unwrap_or_default();
     let mut found = Vec::with_capacity(BATCH_MATCHES_MAX);
@@ -367,7 +367,7 @@ fn advance<E>(
 
 /// For `string.gsub` with a function or a table: the start, end and captures of the next match at
 /// or after a position.
-fn next(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
+fn next(call: &CallArgs<'_>) -> mlua::Result<Variadic<Value>> {
     let (text, pattern) = (call.text(0)?, call.text(1)?);
     let from = usize::try_from(call.number(2, 1)? - 1).unwrap_or_default();
     let anchored = matches!(call.args.get(3), Some(Value::Boolean(true)));

@@ -6,13 +6,15 @@ use std::collections::BinaryHeap;
 use crate::error::{Error, check_limit};
 use crate::folding::fold;
 use crate::limits::COLLECTED_BYTES_MAX;
-use crate::ranking::Ranking;
+use crate::ranking::Ranker;
 use crate::search::{Direction, SortBy};
 use crate::sketch::QuerySketch;
 use crate::terms::encode_number;
 use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
-use crate::{Document, Field, FieldKind, Search, Sortable, Statistics, WorkBudget, matching};
+use crate::{
+    Document, Field, FieldKind, SearchRequest, Sortable, Statistics, WorkBudget, matching,
+};
 
 /// One document in the reply to a search.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,22 +39,23 @@ pub struct Results {
 /// Collects the best rows of a search. The results do not depend on the order of the documents.
 #[derive(Debug)]
 pub struct Collector<'a> {
-    search: &'a Search<'a>,
+    search: &'a SearchRequest<'a>,
     /// The best entries so far, with the worst of them on top.
     heap: BinaryHeap<Entry>,
     capacity: usize,
     bytes: usize,
     matches: usize,
     /// `None` if the reply does not depend on scores.
-    ranking: Option<Ranking<'a>>,
+    ranking: Option<Ranker<'a>>,
     best_score: f64,
-    /// The vector of [`Search::vector_field`], and the largest distance that can match.
+    /// The vector of [`SearchRequest::vector_field`], and the largest distance that can match.
     probe: Option<(QuerySketch, f64)>,
 }
 
 impl<'a> Collector<'a> {
-    /// Creates an empty collector, from the completed [`Search::statistics`] if there are any.
-    pub fn new(search: &'a Search<'a>, statistics: &Statistics) -> Self {
+    /// Creates an empty collector, from the completed [`SearchRequest::statistics`] if there are
+    /// any.
+    pub fn new(search: &'a SearchRequest<'a>, statistics: &Statistics) -> Self {
         let capacity = match &search.query.knn {
             _ if search.count == 0 => 0,
             Some(knn) => knn.count,
@@ -65,7 +68,7 @@ impl<'a> Collector<'a> {
             capacity,
             bytes: 0,
             matches: 0,
-            ranking: search.needs_scores().then(|| Ranking::new(search, statistics)),
+            ranking: search.needs_scores().then(|| Ranker::new(search, statistics)),
             best_score: 0.0,
             probe: required
                 .and_then(|(_, vector, radius)| Some((QuerySketch::new(vector)?, radius))),
@@ -83,7 +86,7 @@ impl<'a> Collector<'a> {
         worst.and_then(|entry| entry.row.distance).unwrap_or(f64::INFINITY)
     }
 
-    /// Returns a lower bound of the distance, from a sketch of [`Search::vector_field`].
+    /// Returns a lower bound of the distance, from a sketch of [`SearchRequest::vector_field`].
     pub fn distance_min(&self, sketch: &[u8]) -> f64 {
         self.probe.as_ref().map_or(f64::NEG_INFINITY, |(probe, _)| probe.distance_min(sketch))
     }

@@ -10,7 +10,7 @@ use crate::text::StopWords;
 
 /// The type of the keys that an index covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Storage {
+pub enum KeyType {
     /// Hashes. A field's identifier is the name of a hash field.
     Hash,
     /// JSON documents. A field's identifier is a path, which the caller must validate.
@@ -20,7 +20,7 @@ pub enum Storage {
 /// The keys that an index covers, and its schema.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Definition {
-    storage: Storage,
+    storage: KeyType,
     prefixes: Vec<Vec<u8>>,
     fields: Vec<Field>,
     pub(crate) stop_words: StopWords,
@@ -31,7 +31,7 @@ impl Definition {
     pub fn parse(arguments: &[&[u8]]) -> Result<Self, Error> {
         let mut arguments = Arguments::new(arguments)?;
         let mut definition = Self {
-            storage: Storage::Hash,
+            storage: KeyType::Hash,
             prefixes: Vec::new(),
             fields: Vec::new(),
             stop_words: StopWords::english(),
@@ -63,8 +63,8 @@ impl Definition {
     fn parse_option(&mut self, arguments: &mut Arguments<'_>) -> Result<(), Error> {
         let option = arguments.next().ok_or_else(missing_schema)?;
         match option.to_ascii_uppercase().as_slice() {
-            b"ON" if arguments.accept("HASH") => self.storage = Storage::Hash,
-            b"ON" if arguments.accept("JSON") => self.storage = Storage::Json,
+            b"ON" if arguments.accept("HASH") => self.storage = KeyType::Hash,
+            b"ON" if arguments.accept("JSON") => self.storage = KeyType::Json,
             b"ON" => return Err(bad_value(arguments.value("ON")?, "ON", "HASH or JSON")),
             b"PREFIX" => {
                 let prefixes = arguments.list("PREFIX")?;
@@ -86,7 +86,7 @@ impl Definition {
     }
 
     /// Returns the type of the keys that the index covers.
-    pub fn storage(&self) -> Storage {
+    pub fn storage(&self) -> KeyType {
         self.storage
     }
 

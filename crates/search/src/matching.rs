@@ -7,7 +7,7 @@ use crate::query::{Clause, TagSet, TextPattern};
 use crate::vector::QueryVector;
 use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
-use crate::{Document, Error, Field, Search, WorkBudget, document, folding};
+use crate::{Document, Error, Field, SearchRequest, WorkBudget, document, folding};
 
 /// A document that matches the query.
 pub(crate) struct Match {
@@ -17,7 +17,7 @@ pub(crate) struct Match {
 /// Tests `document`. With KNN, every document that passes the filter and has a vector matches,
 /// unless its distance exceeds `distance_max`.
 pub(crate) fn evaluate(
-    search: &Search<'_>,
+    search: &SearchRequest<'_>,
     document: &dyn Document,
     texts: &mut TextFields<'_>,
     distance_max: f64,
@@ -41,7 +41,7 @@ pub(crate) fn evaluate(
 }
 
 struct Matcher<'a, 't> {
-    search: &'a Search<'a>,
+    search: &'a SearchRequest<'a>,
     document: &'a dyn Document,
     texts: &'a mut TextFields<'t>,
     work: &'a mut WorkBudget,

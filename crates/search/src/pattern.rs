@@ -14,14 +14,14 @@ const STEP_BYTES: usize = 16;
 
 /// How often a pattern occurs in a field.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Occurrences {
+pub(crate) struct MatchCount {
     /// The number of occurrences that match the query's spelling exactly.
     pub(crate) exact: usize,
     /// The number of other words that share the stem of the query's word.
     pub(crate) inflected: usize,
 }
 
-impl Occurrences {
+impl MatchCount {
     pub(crate) fn any(self) -> bool {
         self.exact + self.inflected > 0
     }
@@ -32,9 +32,9 @@ pub(crate) fn occurrences(
     field: &Field,
     words: &Words,
     work: &mut WorkBudget,
-) -> Result<Occurrences, Error> {
+) -> Result<MatchCount, Error> {
     let is_stemmed = !matches!(field.kind, FieldKind::Text { no_stem: true, .. });
-    let mut found = Occurrences::default();
+    let mut found = MatchCount::default();
     work.charge(words.count)?;
     match pattern {
         TextPattern::Empty => found.exact = usize::from(field.index_empty && words.has_empty_value),

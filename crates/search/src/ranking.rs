@@ -7,7 +7,7 @@ use crate::pattern::{has_stem, occurrences};
 use crate::query::{Clause, TextPattern};
 use crate::words::TextFields;
 use crate::{
-    Definition, Document, Error, Field, FieldKind, Search, WorkBudget, is_indexable, terms,
+    Definition, Document, Error, Field, FieldKind, SearchRequest, WorkBudget, is_indexable, terms,
 };
 
 /// BM25's `k1`, which limits the gain from repeating a word. Redis uses the same value.
@@ -166,15 +166,15 @@ struct ScoredClause<'a> {
 /// Scores the documents of one search. All members compute the same scores, because the order of
 /// the operations is fixed and `libm` does not depend on the platform.
 #[derive(Debug)]
-pub(crate) struct Ranking<'a> {
+pub(crate) struct Ranker<'a> {
     scorer: Scorer,
     clauses: Vec<ScoredClause<'a>>,
     /// `None` if the statistics cover no word.
     average_length: Option<f64>,
 }
 
-impl<'a> Ranking<'a> {
-    pub(crate) fn new(search: &'a Search<'a>, statistics: &Statistics) -> Self {
+impl<'a> Ranker<'a> {
+    pub(crate) fn new(search: &'a SearchRequest<'a>, statistics: &Statistics) -> Self {
         let mut clauses = Vec::new();
         for (fields, pattern) in scored_clauses(&search.query.filter) {
             clauses.push(ScoredClause { fields, pattern, rarity: statistics.rarity(pattern) });

@@ -63,7 +63,7 @@ pub(crate) enum Direction {
 
 /// A search that has been validated against the definition of an index.
 #[derive(Debug)]
-pub struct Search<'a> {
+pub struct SearchRequest<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) query: Query<'a>,
     pub(crate) sort_by: SortBy<'a>,
@@ -82,7 +82,7 @@ pub fn timeout_of(arguments: &[&[u8]]) -> Option<Duration> {
     options.timeout.filter(|timeout| !timeout.is_zero())
 }
 
-impl<'a> Search<'a> {
+impl<'a> SearchRequest<'a> {
     /// Parses the arguments of FT.SEARCH that follow the index name, starting with the query.
     pub fn parse(definition: &'a Definition, arguments: &[&[u8]]) -> Result<Self, Error> {
         let (text, options) = Options::parse_all(arguments)?;

@@ -9,8 +9,8 @@ mod ranking;
 mod text;
 
 use crate::{
-    Collector, Definition, Document, Error, Field, Results, Search, Statistics, Value, Values,
-    WorkBudget,
+    Collector, Definition, Document, Error, Field, Results, SearchRequest, Statistics, Value,
+    Values, WorkBudget,
 };
 
 const SCHEMA: &str = "SCHEMA t TEXT u TEXT g TAG INDEXEMPTY c TAG CASESENSITIVE n NUMERIC \
@@ -68,13 +68,17 @@ fn decode(text: &str) -> Vec<u8> {
     text.replace('␀', "\0").replace('␉', "\t").replace('␊', "\n").into_bytes()
 }
 
-fn parse<'a>(definition: &'a Definition, query: &str, options: &str) -> Result<Search<'a>, Error> {
+fn parse<'a>(
+    definition: &'a Definition,
+    query: &str,
+    options: &str,
+) -> Result<SearchRequest<'a>, Error> {
     let mut arguments = vec![decode(query)];
     arguments.extend(options.split_whitespace().map(decode));
-    Search::parse(definition, &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>())
+    SearchRequest::parse(definition, &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>())
 }
 
-fn collector<'a>(search: &'a Search<'a>) -> Collector<'a> {
+fn collector<'a>(search: &'a SearchRequest<'a>) -> Collector<'a> {
     Collector::new(search, &Statistics::default())
 }
 
@@ -84,7 +88,7 @@ fn unlimited() -> WorkBudget {
 
 /// Searches documents whose one-byte keys are their positions. Offers them in reverse order, so
 /// that the collector has to replace rows.
-fn run(search: &Search<'_>, documents: &[Pairs<'_>]) -> Results {
+fn run(search: &SearchRequest<'_>, documents: &[Pairs<'_>]) -> Results {
     let mut statistics = search.statistics().unwrap_or_default();
     for document in documents {
         statistics.add(search.definition, document, &mut unlimited()).unwrap();

@@ -29,7 +29,7 @@ pub enum Algorithm {
 
 /// The type of a vector's elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Element {
+pub enum ElementType {
     /// FLOAT32.
     Float32,
     /// FLOAT64.
@@ -53,7 +53,7 @@ pub struct VectorOptions {
     /// The declared algorithm, retained for FT.INFO.
     pub algorithm: Algorithm,
     /// TYPE.
-    pub element: Element,
+    pub element: ElementType,
     /// DIM, the number of elements.
     pub dimension: usize,
     /// DISTANCE_METRIC.
@@ -64,13 +64,13 @@ impl VectorOptions {
     /// Returns the size of one encoded vector.
     pub(crate) fn bytes(&self) -> usize {
         match self.element {
-            Element::Float32 => self.dimension * size_of::<f32>(),
-            Element::Float64 => self.dimension * size_of::<f64>(),
+            ElementType::Float32 => self.dimension * size_of::<f32>(),
+            ElementType::Float64 => self.dimension * size_of::<f64>(),
         }
     }
 }
 
-impl Element {
+impl ElementType {
     pub(crate) fn encode(self, number: f64, vector: &mut Vec<u8>) {
         match self {
             Self::Float32 => vector.extend_from_slice(&narrow(number).to_le_bytes()),
@@ -172,7 +172,7 @@ impl QueryVector {
         work.charge(other.len())?;
         let left = element.rescale(&self.bytes);
         let right = element.rescale(other);
-        let product = |left, right| Element::Float64.inner_product(left, right);
+        let product = |left, right| ElementType::Float64.inner_product(left, right);
         Ok(product(&left, &right) / (product(&left, &left) * product(&right, &right)).sqrt())
     }
 }

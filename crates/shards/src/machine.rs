@@ -1,7 +1,7 @@
 //! Runs all Raft members of one node: its member of the root group, and one member for each shard
 //! that the node stores.
 //!
-//! In these comments, a *node* is a process. [`Machine`] represents the process, and each of its
+//! In these comments, a *node* is a process. [`ShardHost`] represents the process, and each of its
 //! Raft members is an instance of [`Node`]. The modules below share these terms:
 //!
 //! The *layout* is replicated by the root group. It contains the shard map (which shard owns each
@@ -58,7 +58,7 @@ use self::archive_watermarks::ArchiveWatermarks;
 use self::connections::Connections;
 use self::kept_sizes::SizeCache;
 use self::reconcile::Reconciler;
-use crate::member::{Member, REPORT_EVERY, SharedLanes};
+use crate::member::{Member, REPORT_EVERY, WorkerPool};
 
 /// The timeout for an incoming peer connection to identify the shard that it is for.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -102,7 +102,7 @@ async fn run_on<T: Send + 'static>(lane: &dyn Lane, job: impl FnOnce() -> T + Se
 /// A handle to all Raft members of this node. The handle stays on the root group's thread, and is
 /// cheap to clone.
 #[derive(Clone)]
-pub struct Machine(Rc<Inner>);
+pub struct ShardHost(Rc<Inner>);
 
 struct Inner {
     env: Env,
@@ -117,7 +117,7 @@ struct Inner {
     former_counters: RefCell<Status>,
     /// Each local member's write count and read count at the time of the last layout change.
     command_baselines: RefCell<BTreeMap<ShardId, (u64, u64)>>,
-    lanes: SharedLanes,
+    lanes: WorkerPool,
     neighbours: NodeUsageCounters,
     /// Wakes the reconciler, so that it runs before its next periodic tick.
     wakeup: mpsc::Sender<()>,
@@ -136,7 +136,7 @@ struct Inner {
     /// The earliest time at which leader balancing may start another leadership transfer.
     next_transfer: Cell<Mono>,
     /// Tracks which node receives the writes of each local shard.
-    affinities: RefCell<BTreeMap<ShardId, leader_affinity::Affinity>>,
+    affinities: RefCell<BTreeMap<ShardId, leader_affinity::AffinityTracker>>,
     changes: watch::Sender<()>,
     watermarks: RefCell<ArchiveWatermarks>,
     samples: RefCell<growth::Samples>,
@@ -148,13 +148,13 @@ struct Inner {
     failure: watch::Sender<Option<String>>,
 }
 
-impl std::fmt::Debug for Machine {
+impl std::fmt::Debug for ShardHost {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Machine({} shards)", self.0.members.borrow().len())
     }
 }
 
-impl Machine {
+impl ShardHost {
     /// Starts a member for each shard directory in the data directory of `root`. Shard members can
     /// vote even while the root group is still loading or has no quorum.
     pub fn start(env: &Env, root: Node) -> Self {
@@ -169,7 +169,7 @@ impl Machine {
             deletion_lane: env.tasks.lane("shard-files"),
             former_counters: RefCell::default(),
             command_baselines: RefCell::default(),
-            lanes: SharedLanes::default(),
+            lanes: WorkerPool::default(),
             neighbours,
             wakeup,
             is_loading: Cell::new(true),
@@ -341,7 +341,7 @@ impl Machine {
         }
     }
 
-    /// Calls [`Node::close`] on every local shard member. Call [`Machine::drain`] first.
+    /// Calls [`Node::close`] on every local shard member. Call [`ShardHost::drain`] first.
     pub async fn close(&self) {
         for member in self.members().iter().filter(|member| member.is_open()) {
             member.ask(|node| async move { node.close() }).await;

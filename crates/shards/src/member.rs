@@ -15,7 +15,7 @@ use quorate_node::shards::{ShardReport, WriteLatencies};
 use quorate_node::{Config, IdentityError, Node, StartError};
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use self::tasks::SharedLanes;
+pub(crate) use self::tasks::WorkerPool;
 use self::tasks::{ShardTasks, StopSignal};
 
 /// How often a shard member publishes its status to the root group's thread.
@@ -57,7 +57,7 @@ struct State {
 
 /// Publishes a shard member's state from the member's thread to the root group's thread.
 #[derive(Clone)]
-struct Reporter {
+struct StatePublisher {
     state: watch::Sender<State>,
     /// Wakes the node's reconciler, which then reads the published state.
     wakeup: mpsc::Sender<()>,
@@ -70,7 +70,7 @@ impl Member {
         env: &Env,
         shard: ShardId,
         config: Config,
-        lanes: SharedLanes,
+        lanes: WorkerPool,
         wakeup: mpsc::Sender<()>,
     ) -> Self {
         let id = config.id.clone();
@@ -78,7 +78,7 @@ impl Member {
         let status = Status { id, engine, role: Role::Waiting, loading: true, ..Status::default() };
         let report = Arc::new(ShardReport { status: Arc::new(status), ..ShardReport::default() });
         let (state_sender, state) = watch::channel(State { report, ..State::default() });
-        let reporter = Reporter { state: state_sender, wakeup };
+        let reporter = StatePublisher { state: state_sender, wakeup };
         let (jobs, job_receiver) = mpsc::unbounded_channel();
         let tasks = Arc::new(ShardTasks::new(Arc::clone(&env.tasks), lanes, shard));
         let stop = tasks.stop_signal();
@@ -191,7 +191,7 @@ impl Member {
     }
 }
 
-impl Reporter {
+impl StatePublisher {
     fn wake_reconciler(&self) {
         // A full channel means that a wakeup is already pending.
         self.wakeup.try_send(()).unwrap_or_default();
@@ -235,7 +235,7 @@ async fn run_member(
     env: Env,
     config: Config,
     mut jobs: mpsc::UnboundedReceiver<Job>,
-    reporter: Reporter,
+    reporter: StatePublisher,
 ) {
     let started = match config.shard_starter.clone() {
         Some(starter) => starter.start(&env, config).await,

@@ -103,18 +103,18 @@ use quorate_api::{
 };
 use quorate_env::Env;
 use quorate_node::Node;
-use quorate_node::backup::Reader;
+use quorate_node::backup::ConsumerKind;
 
-pub use self::front::{FrontRouter, MainThread};
+pub use self::front::{IoThreadRouter, MainThread};
 use self::session::RoutedSession;
-use self::shard_access::Host;
+use self::shard_access::NodeShardAccess;
 use self::shared::RouterState;
-use crate::Machine;
+use crate::ShardHost;
 
 /// The [`Api`] of a node in a sharded cluster. Forwards each command to the Raft group that owns
 /// the command's data.
 pub struct Router {
-    machine: Machine,
+    machine: ShardHost,
     shared: Rc<RouterState>,
     /// The number of CPU cores available to the process, if known.
     cores: Option<usize>,
@@ -129,18 +129,18 @@ impl std::fmt::Debug for Router {
 /// Opens client sessions on a node that may become sharded later. The sessions use the root group
 /// directly until a [`Router`] starts. The router then takes over the sessions, including their
 /// outstanding requests.
-pub struct Clients {
+pub struct SessionFactory {
     shared: Rc<RouterState>,
     root: Node,
 }
 
-impl std::fmt::Debug for Clients {
+impl std::fmt::Debug for SessionFactory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Clients")
     }
 }
 
-impl Clients {
+impl SessionFactory {
     /// Creates the state that all sessions share, without starting any background task.
     pub fn new(env: &Env, root: Node) -> Self {
         Self { shared: RouterState::new(env, Rc::new(root.clone())), root }
@@ -161,10 +161,10 @@ impl Clients {
 impl Router {
     /// Creates the router and starts its background tasks, both on the current thread and on the
     /// threads of the local shard members.
-    pub fn start(clients: &Clients, machine: Machine) -> Rc<dyn Api> {
+    pub fn start(clients: &SessionFactory, machine: ShardHost) -> Rc<dyn Api> {
         let shared = Rc::clone(&clients.shared);
         let env = &clients.shared.env;
-        shared.start(Rc::new(Host { env: env.clone(), machine: machine.clone() }));
+        shared.start(Rc::new(NodeShardAccess { env: env.clone(), machine: machine.clone() }));
         env.tasks.spawn(Box::pin(shared_state::sync_all_shards(
             Rc::downgrade(&shared),
             machine.clone(),
@@ -223,11 +223,11 @@ impl Api for Router {
     }
 
     fn back_up(&self, consistency: Consistency) -> BackupFuture {
-        Box::pin(self.machine.clone().back_up(consistency, Reader::Client))
+        Box::pin(self.machine.clone().back_up(consistency, ConsumerKind::Client))
     }
 
     fn back_up_on_schedule(&self) -> BackupFuture {
-        Box::pin(self.machine.clone().back_up(Consistency::Linearizable, Reader::Schedule))
+        Box::pin(self.machine.clone().back_up(Consistency::Linearizable, ConsumerKind::Schedule))
     }
 
     fn export(&self, export: ExportOptions, consistency: Consistency) -> BackupFuture {

@@ -11,7 +11,7 @@ use quorate_node::Config;
 
 use crate::check::live::RecoveryTimes;
 use crate::check::violation::Violation;
-use crate::client::swarm::Families;
+use crate::client::swarm::EnabledFamilies;
 use crate::cluster::{BootFn, LogThresholds, NodeSpec};
 use crate::engines::EngineMix;
 use crate::fault::kind::FaultCounts;
@@ -19,8 +19,8 @@ use crate::fault::{FaultKind, Profile};
 use crate::growth::{self, GrowthMode};
 use crate::member;
 use crate::run::{Report, plan, run_plan};
-use crate::setup::{Durability, ExpiryCheck, LeaseCheck, Setup};
-use crate::shrink::{Reduction, shrink};
+use crate::setup::{Durability, ExpiryCheck, LeaseCheck, RunSettings};
+use crate::shrink::{ReducedCase, shrink};
 use crate::toy::{self, Defect};
 use crate::world::TraceMode;
 
@@ -34,11 +34,11 @@ pub struct Campaign {
     pub profile: Option<String>,
     /// The command families of the swarm. If they are not specified, each seed of the
     /// [`SWARM_PROFILES`] and of a campaign without a profile chooses its own.
-    pub families: Option<Families>,
+    pub families: Option<EnabledFamilies>,
     /// Whether the nodes' disks persist the data that they report as synced.
     pub disks: Durability,
     /// If set, only this subset of the fault plan and of the cluster is run.
-    pub cut: Option<Reduction>,
+    pub cut: Option<ReducedCase>,
     /// A planted bug that must be found.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<quorate_consensus::planted::PlantedBug>,
@@ -123,19 +123,19 @@ pub struct Outcome {
 const SLOW_TICK: Duration = Duration::from_millis(80);
 
 /// Returns the setup for profile `name` if it is one of the profiles in which the cluster grows.
-fn growing(name: &str, seed: u64, boot: Rc<BootFn>) -> Option<Setup> {
+fn growing(name: &str, seed: u64, boot: Rc<BootFn>) -> Option<RunSettings> {
     let engines = EngineMix::Mixed { odd: seed.is_multiple_of(2) };
-    let usual = Setup { engines, web: true, ..Setup::new(Rc::clone(&boot)) };
+    let usual = RunSettings { engines, web: true, ..RunSettings::new(Rc::clone(&boot)) };
     let waves = match name {
         "growth" => {
-            let drawn = Setup::without_shards(seed, boot);
+            let drawn = RunSettings::without_shards(seed, boot);
             let drawn = if seed.is_multiple_of(2) { drawn } else { drawn.with_shards(seed) };
             return Some(drawn.with_growth(seed));
         }
         "steps" => {
             let (shards, policy) = (u16::from(!seed.is_multiple_of(3)), seed % 4 == 3);
             let (growth, profile) = (GrowthMode::Drawn, Profile::steps());
-            return Some(Setup {
+            return Some(RunSettings {
                 shards,
                 policy,
                 growth,
@@ -156,23 +156,35 @@ fn growing(name: &str, seed: u64, boot: Rc<BootFn>) -> Option<Setup> {
         (config.pace.tick, config.scrub_every) = (SLOW_TICK, Duration::from_mins(1));
     };
     let boot = member::boot_with(|_| (), slowly, |_, _| ());
-    Some(Setup { shards: 1, policy: true, growth, profile, spares, sessions: 4, boot, ..usual })
+    Some(RunSettings {
+        shards: 1,
+        policy: true,
+        growth,
+        profile,
+        spares,
+        sessions: 4,
+        boot,
+        ..usual
+    })
 }
 
 impl Campaign {
     /// Returns the cluster setup for `seed`, or `None` if the profile does not exist.
-    pub fn setup(&self, seed: u64) -> Option<Setup> {
+    pub fn setup(&self, seed: u64) -> Option<RunSettings> {
         let boot: Rc<BootFn> = self.toy.map_or_else(member::boot, toy::boot);
+        let leasing = |usual| RunSettings { lease: true, sessions: 9, ..usual };
         let drawn = match &self.profile {
             // Inject all faults, and add extra nodes, which become spares.
             Some(name) if name == "policy" => {
-                let drawn = Setup::drawn(seed, boot);
+                let drawn = RunSettings::drawn(seed, boot);
                 let mut profile = drawn.profile.clone();
                 profile.kinds.extend([FaultKind::AddNode; 8]);
                 profile.kinds.sort_unstable();
-                Setup { policy: true, nodes: drawn.nodes.max(3), spares: 2, profile, ..drawn }
+                RunSettings { policy: true, nodes: drawn.nodes.max(3), spares: 2, profile, ..drawn }
             }
-            Some(name) if name == "shards" => Setup::without_shards(seed, boot).with_shards(seed),
+            Some(name) if name == "shards" => {
+                RunSettings::without_shards(seed, boot).with_shards(seed)
+            }
             Some(name) if let Some(setup) = growing(name, seed, Rc::clone(&boot)) => setup,
             // Members come and go, also while the shards are bootstrapped.
             Some(name) if name == "shard-members" => {
@@ -180,21 +192,17 @@ impl Campaign {
                 profile.kinds.extend([FaultKind::RemoveNode; 2]);
                 profile.kinds.extend([FaultKind::CutGroup; 3]);
                 let (together, policy) = (seed.is_multiple_of(2), seed % 8 >= 6);
-                let usual = Setup { spares: 2, sessions: 2, shards: 2, ..Setup::new(boot) };
-                Setup { profile, together, policy, ..usual }
+                let usual =
+                    RunSettings { spares: 2, sessions: 2, shards: 2, ..RunSettings::new(boot) };
+                RunSettings { profile, together, policy, ..usual }
             }
             Some(name) => {
                 let profile = Profile::named(if name == CONTROL { "beyond" } else { name })?;
                 let web = self.toy.is_none();
-                let usual = Setup { profile, web, ..Setup::new(boot) };
+                let usual = RunSettings { profile, web, ..RunSettings::new(boot) };
                 match name.as_str() {
-                    "lease" | "handover" | "answers" | CONTROL => {
-                        Setup { lease: true, sessions: 9, ..usual }
-                    }
-                    "beyond" => {
-                        let leases = LeaseCheck::Distrusted;
-                        Setup { lease: true, leases, sessions: 9, ..usual }
-                    }
+                    "lease" | "handover" | "answers" | CONTROL => leasing(usual),
+                    "beyond" => leasing(RunSettings { leases: LeaseCheck::Distrusted, ..usual }),
                     // As with leader leases, clock drift stays within the allowed limit.
                     "versioned" => {
                         let sizes = LogThresholds {
@@ -203,14 +211,21 @@ impl Campaign {
                             ..usual.sizes
                         };
                         let engines = EngineMix::Mixed { odd: seed.is_multiple_of(2) };
-                        Setup { versioned: true, lease: true, sessions: 1, sizes, engines, ..usual }
+                        RunSettings {
+                            versioned: true,
+                            lease: true,
+                            sessions: 1,
+                            sizes,
+                            engines,
+                            ..usual
+                        }
                     }
-                    "groups" => Setup { shards: 2, together: true, ..usual },
-                    "members" => Setup { spares: 2, ..usual },
+                    "groups" => RunSettings { shards: 2, together: true, ..usual },
+                    "members" => RunSettings { spares: 2, ..usual },
                     // A single node has no other node to fetch its state from.
-                    "power" => Setup { nodes: 1 + 2 * (seed % 2), padding: 1500, ..usual },
+                    "power" => RunSettings { nodes: 1 + 2 * (seed % 2), padding: 1500, ..usual },
                     // Each write spans several sectors, so that part of it survives a lost sector.
-                    "doubt" => Setup { padding: 1500, ..usual },
+                    "doubt" => RunSettings { padding: 1500, ..usual },
                     "cut" => {
                         let sizes = LogThresholds {
                             segment_bytes: 64 * 1024,
@@ -218,25 +233,25 @@ impl Campaign {
                             entries_kept: 8,
                             ..usual.sizes
                         };
-                        Setup { nodes: 1 + 2 * (seed % 2), padding: 300, sizes, ..usual }
+                        RunSettings { nodes: 1 + 2 * (seed % 2), padding: 300, sizes, ..usual }
                     }
                     _ => usual,
                 }
             }
-            None if self.toy.is_some() => Setup::new(boot),
-            None => Setup::drawn(seed, boot),
+            None if self.toy.is_some() => RunSettings::new(boot),
+            None => RunSettings::drawn(seed, boot),
         };
         let lifetimes = self.toy.map_or(ExpiryCheck::Kept, |_| ExpiryCheck::Ignored);
-        let setup = Setup { disks: self.disks, lifetimes, ..drawn };
+        let setup = RunSettings { disks: self.disks, lifetimes, ..drawn };
         Some(setup.with_swarm(seed, self.families_of(seed)))
     }
 
-    fn families_of(&self, seed: u64) -> Families {
+    fn families_of(&self, seed: u64) -> EnabledFamilies {
         let swarms = self.profile.as_deref().is_none_or(|name| SWARM_PROFILES.contains(&name));
         match &self.families {
             Some(families) => families.clone(),
-            None if swarms && self.toy.is_none() => Families::drawn(seed),
-            None => Families::default(),
+            None if swarms && self.toy.is_none() => EnabledFamilies::drawn(seed),
+            None => EnabledFamilies::default(),
         }
     }
 

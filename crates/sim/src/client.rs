@@ -19,7 +19,7 @@ use std::rc::Rc;
 
 pub use quorate_env::timeout as within;
 
-use self::swarm::Families;
+use self::swarm::EnabledFamilies;
 use crate::history::{ClientId, Command, History, OperationId, Outcome};
 use crate::ledger::RequestLog;
 use crate::shards::tags;
@@ -48,13 +48,13 @@ impl ReadLevel {
 
 /// What all clients of a run share: the history, and the signal to stop.
 #[derive(Clone, Debug)]
-pub struct Clients {
+pub struct ClientContext {
     /// The true time of the simulation, which no host's clock shows.
     pub now: TrueClock,
     /// The history of all requests and replies.
     pub history: Rc<RefCell<History>>,
     /// The command families that the swarm uses, besides those of the history.
-    pub families: Families,
+    pub families: EnabledFamilies,
     /// The requests of the swarm.
     pub ledger: Rc<RefCell<RequestLog>>,
     /// The sessions stop when this becomes true.
@@ -74,13 +74,13 @@ pub struct Clients {
     pub tags: Rc<[String]>,
 }
 
-impl Clients {
+impl ClientContext {
     /// Clients with an empty history.
     pub fn new(now: TrueClock, nodes: Vec<String>) -> Self {
         Self {
             now,
             history: Rc::default(),
-            families: Families::default(),
+            families: EnabledFamilies::default(),
             ledger: Rc::default(),
             stopping: Rc::default(),
             in_use: Rc::new(Cell::new(nodes.len())),

@@ -25,7 +25,7 @@ pub const OPERATOR_PORT: u16 = 7001;
 
 /// A node that the cluster is bootstrapped with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct InitialMember {
     /// The node's number, starting at 1.
     pub number: u64,
     /// The node's name, which is also its host's.
@@ -82,7 +82,7 @@ pub struct NodeSpec {
     /// The data directory, which the node creates.
     pub data_dir: PathBuf,
     /// All nodes that should currently be members, including this one, sorted by number.
-    pub members: Rc<[Member]>,
+    pub members: Rc<[InitialMember]>,
     /// The number of times that the node was started before.
     pub restarts: u64,
     /// The thresholds for log segments and snapshots.
@@ -152,7 +152,7 @@ pub struct Cluster {
     sizes: LogThresholds,
     tuning: Tuning,
     engines: EngineMix,
-    members: Rc<[Member]>,
+    members: Rc<[InitialMember]>,
     has_zones: bool,
     shards: u16,
     may_grow: bool,
@@ -179,10 +179,10 @@ impl Cluster {
         let member = |number| {
             let name = format!("n{number}");
             let addr = format!("{name}:{PORT}");
-            Member { number, name, addr }
+            InitialMember { number, name, addr }
         };
-        let members: Rc<[Member]> = (1..=count + spares).map(member).collect();
-        let slot = |member: &Member| NodeSlot {
+        let members: Rc<[InitialMember]> = (1..=count + spares).map(member).collect();
+        let slot = |member: &InitialMember| NodeSlot {
             host: world.add_host(&member.name),
             part: if member.number <= count { HostRole::Node } else { HostRole::Spare },
             entrance: if member.number == 1 { JoinMode::Bootstraps } else { JoinMode::Joins },
@@ -257,7 +257,7 @@ impl Cluster {
         self.members.iter().map(|member| member.addr.clone()).collect()
     }
 
-    fn live(&self) -> impl Iterator<Item = &Member> {
+    fn live(&self) -> impl Iterator<Item = &InitialMember> {
         let live =
             |(slot, _): &(&NodeSlot, _)| matches!(slot.part, HostRole::Node | HostRole::Leaving);
         self.slots.iter().zip(self.members.iter()).filter(live).map(|(_, member)| member)
@@ -271,7 +271,8 @@ impl Cluster {
     /// Returns the names and addresses of the current nodes that are not being removed.
     pub fn staying(&self) -> Vec<(String, String)> {
         let stays = |(slot, _): &(&NodeSlot, _)| slot.part == HostRole::Node;
-        let named = |(slot, member): (&NodeSlot, &Member)| (slot.name.clone(), member.addr.clone());
+        let named =
+            |(slot, member): (&NodeSlot, &InitialMember)| (slot.name.clone(), member.addr.clone());
         self.slots.iter().zip(self.members.iter()).filter(stays).map(named).collect()
     }
 

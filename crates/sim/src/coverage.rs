@@ -1,7 +1,7 @@
 //! Reports the faults and code paths that a campaign should have exercised but did not, because a
 //! passing campaign proves nothing about them.
 
-use quorate_node::observer::Activity;
+use quorate_node::observer::RoleState;
 
 use crate::campaign::Summary;
 use crate::fault::{FaultKind, TriggerPoint};
@@ -26,11 +26,11 @@ pub enum RoleChange {
 impl RoleChange {
     const ALL: [Self; 3] = [Self::HandsOver, Self::LosesLeader, Self::Follows];
     /// The states of a leader.
-    pub const LEADER_STATES: [Activity; 4] =
-        [Activity::Idle, Activity::Replicating, Activity::Trial, Activity::Draft];
+    pub const LEADER_STATES: [RoleState; 4] =
+        [RoleState::Idle, RoleState::Replicating, RoleState::Trial, RoleState::Draft];
 
     /// Returns the name of the coverage branch for this role change of a leader in `state`.
-    pub fn branch(self, state: Activity) -> String {
+    pub fn branch(self, state: RoleState) -> String {
         format!("leader in state {state:?}: {self:?}")
     }
 }

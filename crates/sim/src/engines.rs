@@ -19,9 +19,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_engine::{Engine, EngineError, EngineFactory, EngineKind, MemoryEngine};
 use quorate_env::Disk;
 
-pub use self::corrupting::{CORRUPTED_KEY, CorruptNode, CorruptingFactory};
+pub use self::corrupting::{CORRUPTED_KEY, CorruptingFactory, CorruptionSwitch};
 use self::engine::SimDiskEngine;
-use self::state::State;
+use self::state::StateFiles;
 
 /// Which nodes use the disk engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl SimEngineFactory {
     }
 
     /// All complete states, the newest first.
-    fn whole(&self, dir: &Path) -> Result<Vec<(State, MemoryEngine)>, EngineError> {
+    fn whole(&self, dir: &Path) -> Result<Vec<(StateFiles, MemoryEngine)>, EngineError> {
         let found = self.read_whole(dir);
         if matches!(found, Err(EngineError::Damage(_))) {
             tracing::info!("the engine has met damage at its start");
@@ -78,11 +78,11 @@ impl SimEngineFactory {
         found
     }
 
-    fn read_whole(&self, dir: &Path) -> Result<Vec<(State, MemoryEngine)>, EngineError> {
+    fn read_whole(&self, dir: &Path) -> Result<Vec<(StateFiles, MemoryEngine)>, EngineError> {
         state::check_damage(&*self.disk, dir)?;
         let mut whole = Vec::new();
         for number in state::census(&*self.disk, dir)?.whole {
-            let mut state = State::new(&self.disk, dir, number);
+            let mut state = StateFiles::new(&self.disk, dir, number);
             let content = state.read()?;
             whole.push((state, content));
         }
@@ -91,7 +91,7 @@ impl SimEngineFactory {
     }
 }
 
-fn engine((state, content): (State, MemoryEngine)) -> Box<dyn Engine> {
+fn engine((state, content): (StateFiles, MemoryEngine)) -> Box<dyn Engine> {
     Box::new(SimDiskEngine::sealed(state, content))
 }
 
@@ -109,7 +109,7 @@ impl EngineFactory for SimEngineFactory {
         }
         let census = state::census(&*self.disk, dir)?;
         for number in census.all.iter().filter(|number| !census.whole.contains(number)) {
-            State::new(&self.disk, dir, *number).remove()?;
+            StateFiles::new(&self.disk, dir, *number).remove()?;
         }
         for file in census.temporary {
             self.disk.remove(&dir.join(file))?;
@@ -127,7 +127,7 @@ impl EngineFactory for SimEngineFactory {
         let there = census.all.iter().chain(&census.whole).max().copied().unwrap_or(0);
         let number = self.last.fetch_max(there, Ordering::Relaxed).max(there) + 1;
         self.last.store(number, Ordering::Relaxed);
-        Ok(Box::new(SimDiskEngine::fresh(State::new(&self.disk, dir, number))))
+        Ok(Box::new(SimDiskEngine::fresh(StateFiles::new(&self.disk, dir, number))))
     }
 
     fn clear(&self, dir: &Path) -> Result<(), EngineError> {

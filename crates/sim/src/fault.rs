@@ -18,7 +18,7 @@ pub mod scene;
 
 pub use act::FaultAction;
 pub use ambush::TriggeredFault;
-pub use effect::Effects;
+pub use effect::EffectTracker;
 pub use kind::FaultKind;
 pub(crate) use memory::MemoryFaults;
 pub use moment::TriggerPoint;

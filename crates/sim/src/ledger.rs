@@ -17,9 +17,9 @@ const SHOWN_MAX: usize = 24;
 
 /// A value that exactly one write stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Token(u64);
+pub struct UniqueToken(u64);
 
-impl Token {
+impl UniqueToken {
     /// Parses a token. Spaces may follow it, as padding.
     fn parse(text: &str) -> Option<Self> {
         text.strip_prefix('#')?.trim_end().parse().ok().map(Self)
@@ -35,7 +35,7 @@ impl Token {
     }
 }
 
-impl fmt::Display for Token {
+impl fmt::Display for UniqueToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "#{}", self.0)
     }
@@ -71,9 +71,9 @@ pub struct Container {
 
 /// What a request does to a container, and what its reply reveals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum ContainerOp {
     /// Adds the token.
-    Put(Token),
+    Put(UniqueToken),
     /// Consumes at most this many tokens, and replies with them.
     Take(usize),
     /// Like `Take`, but with a blocking command. Tokens whose reply cannot be written must be put
@@ -82,7 +82,7 @@ pub enum Effect {
     /// Replies with the number of tokens.
     Count,
     /// Replies with this token, if the container holds it.
-    Find(Token),
+    Find(UniqueToken),
     /// Replies with some tokens in their order, such as the messages of one subscription.
     Listen,
     /// Replies with all tokens, after all other clients have stopped.
@@ -96,7 +96,7 @@ pub struct Request {
     pub commands: Vec<Vec<String>>,
     /// The effects, which are atomic. If the first effect adds to a log and the reply is a number,
     /// that number is the new length of the log.
-    pub effects: Vec<(Container, Effect)>,
+    pub effects: Vec<(Container, ContainerOp)>,
 }
 
 impl Request {
@@ -108,7 +108,7 @@ impl Request {
 
     /// Declares another effect.
     #[must_use]
-    pub fn with(mut self, container: &Container, effect: Effect) -> Self {
+    pub fn with(mut self, container: &Container, effect: ContainerOp) -> Self {
         self.effects.push((container.clone(), effect));
         self
     }
@@ -125,7 +125,10 @@ impl Request {
 
     /// True unless the request only reads.
     pub fn may_write(&self) -> bool {
-        !matches!(*self.effects, [(_, Effect::Count | Effect::Find(_) | Effect::Listen)])
+        !matches!(
+            *self.effects,
+            [(_, ContainerOp::Count | ContainerOp::Find(_) | ContainerOp::Listen)]
+        )
     }
 
     /// The commands, abbreviated for reports.
@@ -140,11 +143,11 @@ impl Request {
 
 /// What a client knows about a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum RequestOutcome {
     /// The request has taken effect.
     Done {
         /// The tokens in the reply.
-        tokens: Vec<Token>,
+        tokens: Vec<UniqueToken>,
         /// The reply, if it is a number.
         number: Option<i64>,
     },
@@ -156,7 +159,7 @@ pub enum Answer {
     Unexpected(Rc<str>),
 }
 
-impl Answer {
+impl RequestOutcome {
     /// The reply, if it is a number that is not negative.
     pub fn number(&self) -> Option<usize> {
         let Self::Done { number, .. } = self else { return None };
@@ -166,7 +169,7 @@ impl Answer {
 
 /// A connection of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Route {
+pub struct ClientConnection {
     /// The client's own address, which identifies the connection.
     pub client: Rc<str>,
     /// The address of the node.
@@ -175,27 +178,27 @@ pub struct Route {
 
 /// A request that was sent.
 #[derive(Clone, Debug)]
-pub struct Record {
+pub struct RequestRecord {
     /// The abbreviated commands.
     pub summary: String,
     /// The effects.
-    pub effects: Vec<(Container, Effect)>,
+    pub effects: Vec<(Container, ContainerOp)>,
     /// The connection.
-    pub route: Route,
+    pub route: ClientConnection,
     /// When the request was sent.
     pub sent: EventTime,
     /// When the client received the reply or gave up.
     pub answered: Option<EventTime>,
     /// The outcome, which is unknown until the reply arrives.
-    pub answer: Answer,
+    pub answer: RequestOutcome,
     /// The client sent a write on the same connection before it had the reply to this request.
     pub precedes_write: bool,
 }
 
-impl Record {
+impl RequestRecord {
     /// True if the request has certainly taken effect.
     pub fn is_done(&self) -> bool {
-        matches!(self.answer, Answer::Done { .. })
+        matches!(self.answer, RequestOutcome::Done { .. })
     }
 
     /// True if the request runs a Lua script.
@@ -204,25 +207,25 @@ impl Record {
     }
 
     /// The tokens in the reply.
-    pub fn tokens(&self) -> &[Token] {
-        if let Answer::Done { tokens, .. } = &self.answer { tokens } else { &[] }
+    pub fn tokens(&self) -> &[UniqueToken] {
+        if let RequestOutcome::Done { tokens, .. } = &self.answer { tokens } else { &[] }
     }
 }
 
-impl fmt::Display for Record {
+impl fmt::Display for RequestRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let answered = self.answered.map_or_else(|| "never".to_owned(), |it| it.at.to_string());
-        let Route { client, node } = &self.route;
+        let ClientConnection { client, node } = &self.route;
         write!(f, "[{} .. {answered}] {client} to {node}: {}", self.sent.at, self.summary)?;
         match &self.answer {
-            Answer::Done { number: Some(number), .. } => write!(f, " -> {number}"),
-            Answer::Done { tokens, .. } => {
+            RequestOutcome::Done { number: Some(number), .. } => write!(f, " -> {number}"),
+            RequestOutcome::Done { tokens, .. } => {
                 f.write_str(" ->")?;
                 tokens.iter().take(SHOWN_MAX).try_for_each(|token| write!(f, " {token}"))
             }
-            Answer::Refused(why) => write!(f, " not applied ({why})"),
-            Answer::Unknown(why) => write!(f, " unknown ({why})"),
-            Answer::Unexpected(why) => write!(f, " unexpected ({why})"),
+            RequestOutcome::Refused(why) => write!(f, " not applied ({why})"),
+            RequestOutcome::Unknown(why) => write!(f, " unknown ({why})"),
+            RequestOutcome::Unexpected(why) => write!(f, " unexpected ({why})"),
         }
     }
 }
@@ -231,7 +234,7 @@ impl fmt::Display for Record {
 #[derive(Clone, Debug, Default)]
 pub struct RequestLog {
     /// The requests.
-    pub records: Vec<Record>,
+    pub records: Vec<RequestRecord>,
     tokens: u64,
     moments: u64,
     claimed: BTreeSet<String>,
@@ -239,9 +242,9 @@ pub struct RequestLog {
 
 impl RequestLog {
     /// Returns a new token.
-    pub fn token(&mut self) -> Token {
+    pub fn token(&mut self) -> UniqueToken {
         self.tokens += 1;
-        Token(self.tokens)
+        UniqueToken(self.tokens)
     }
 
     /// Returns true for the first client that claims `task`, so that only one client performs it.
@@ -255,11 +258,11 @@ impl RequestLog {
     }
 
     /// Records that a client sends `request`. Returns the index of the record.
-    pub fn send(&mut self, at: SimTime, route: Route, request: Request) -> usize {
+    pub fn send(&mut self, at: SimTime, route: ClientConnection, request: Request) -> usize {
         let (summary, sent) = (request.summary(), self.moment(at));
-        let (effects, answer) = (request.effects, Answer::Unknown("in progress".into()));
+        let (effects, answer) = (request.effects, RequestOutcome::Unknown("in progress".into()));
         let (answered, precedes_write) = (None, false);
-        self.records.push(Record {
+        self.records.push(RequestRecord {
             summary,
             effects,
             route,
@@ -282,7 +285,12 @@ impl RequestLog {
     }
 
     /// Records the outcome of the request at `index`, and returns its record.
-    pub fn answer(&mut self, at: SimTime, index: usize, answer: Answer) -> Option<&Record> {
+    pub fn answer(
+        &mut self,
+        at: SimTime,
+        index: usize,
+        answer: RequestOutcome,
+    ) -> Option<&RequestRecord> {
         let answered = self.moment(at);
         let record = self.records.get_mut(index)?;
         (record.answered, record.answer) = (Some(answered), answer);

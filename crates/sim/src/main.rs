@@ -6,10 +6,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use quorate_sim::campaign::{Campaign, Outcome, Summary};
-use quorate_sim::client::swarm::Families;
+use quorate_sim::client::swarm::EnabledFamilies;
 use quorate_sim::coverage;
 use quorate_sim::setup::Durability;
-use quorate_sim::shrink::Reduction;
+use quorate_sim::shrink::ReducedCase;
 use quorate_sim::toy::Defect;
 use quorate_sim::world::TraceMode;
 
@@ -77,11 +77,11 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--jobs" => arguments.jobs = words.next()?.parse().ok()?,
             "--trace" => traced = true,
             "--twice" => campaign.twice = true,
-            "--cut" => campaign.cut = Some(Reduction::parse(&words.next()?)?),
+            "--cut" => campaign.cut = Some(ReducedCase::parse(&words.next()?)?),
             "--no-shrink" => campaign.shrinks = false,
             "--covered" => arguments.covered = true,
             "--profile" => campaign.profile = Some(words.next()?),
-            "--families" => campaign.families = Some(Families::parse(&words.next()?)?),
+            "--families" => campaign.families = Some(EnabledFamilies::parse(&words.next()?)?),
             "--lying-disks" => campaign.disks = Durability::Lying,
             "--toy" => campaign.toy = Some(Defect::named(&words.next()?)?),
             _ => return None,
@@ -187,7 +187,8 @@ mod tests {
 
     #[test]
     fn printed_command_reproduces_the_seed() {
-        let cut = Reduction { faults: vec![0, 2], nodes: 3, sessions: 2, ..Reduction::default() };
+        let cut =
+            ReducedCase { faults: vec![0, 2], nodes: 3, sessions: 2, ..ReducedCase::default() };
         let profile =
             |name: &str| Campaign { profile: Some(name.to_owned()), ..Campaign::default() };
         let toy = Some(Defect::LazySync);
@@ -197,8 +198,8 @@ mod tests {
             Campaign { twice: true, ..profile("power") },
             Campaign { disks: Durability::Lying, cut: Some(cut), ..profile("lease") },
             Campaign { toy, ..Campaign::default() },
-            Campaign { families: Families::parse("scripts,bulk"), ..profile("power") },
-            Campaign { families: Families::parse("none"), ..Campaign::default() },
+            Campaign { families: EnabledFamilies::parse("scripts,bulk"), ..profile("power") },
+            Campaign { families: EnabledFamilies::parse("none"), ..Campaign::default() },
         ] {
             let again = read_back(&campaign.command(77));
             assert!(again.one.is_some() && again.seeds == (77..78));

@@ -25,7 +25,7 @@ use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, JoinMode, Node, StartError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use self::process::Process;
+use self::process::ProcessObserver;
 use crate::check::whole;
 use crate::cluster::{self, BootFn, NodeSpec};
 use crate::engines::{CorruptingFactory, SimEngineFactory};
@@ -111,7 +111,7 @@ fn config(spec: &NodeSpec) -> Config {
 async fn live(spec: NodeSpec, mut config: Config, started: Rc<StartHook>) {
     let env = spec.env.clone();
     let may_have_shards = config.sharding != NodeShardingRole::Unsupported;
-    let process = may_have_shards.then(|| Process::begin(&spec, &mut config));
+    let process = may_have_shards.then(|| ProcessObserver::begin(&spec, &mut config));
     let observer: Rc<dyn SimulationObserver> = Rc::new(match process {
         Some(_) => MemberObserver::of_group(spec.host, ShardId::ROOT, spec.shards, &spec.watch),
         None => MemberObserver::new(spec.host, &spec.watch),

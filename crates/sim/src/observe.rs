@@ -21,11 +21,11 @@ pub use self::seat::MemberObserver;
 use crate::check::bootstrap::UsedNodeIds;
 use crate::check::completeness::CommittedLog;
 use crate::check::election::Elections;
-use crate::check::following::{self, CopiedConfig};
-use crate::check::log_matching::Logs;
+use crate::check::following::{self, RootConfig};
+use crate::check::log_matching::AppendedEntries;
 use crate::check::machine::StateReports;
-use crate::check::removals::Removals;
-use crate::check::splits::{self, Owners};
+use crate::check::removals::RemovalChecker;
+use crate::check::splits::{self, KeyOwnership};
 use crate::check::violation::Violation;
 use crate::client::versioned::SharedState;
 use crate::cluster::DATA_DIR;
@@ -51,7 +51,7 @@ pub enum HashFrequency {
 
 /// The Raft group members in one process of a sharded cluster.
 #[derive(Default)]
-pub(crate) struct Members {
+pub(crate) struct ProcessMembers {
     pub(crate) running: RefCell<BTreeMap<ShardId, Node>>,
     /// The group and node ID of each member that has stopped since the last `RunObserver::look`.
     pub(crate) stopped: RefCell<Vec<(ShardId, u64)>>,
@@ -64,9 +64,9 @@ pub(crate) struct Members {
 pub struct RunObserver {
     /// The checks of each Raft group, created at its first event. An unsharded cluster has one
     /// group.
-    groups: RefCell<BTreeMap<ShardId, Checks>>,
+    groups: RefCell<BTreeMap<ShardId, GroupChecks>>,
     violations: RefCell<Vec<Violation>>,
-    processes: RefCell<BTreeMap<HostId, Weak<Members>>>,
+    processes: RefCell<BTreeMap<HostId, Weak<ProcessMembers>>>,
     /// The signal that makes the process on each host shut down.
     terminators: RefCell<BTreeMap<HostId, oneshot::Sender<()>>>,
     /// The root group's newest layout at the last call of `look`.
@@ -74,8 +74,8 @@ pub struct RunObserver {
     /// The newest layout that any member of the root group has applied. After a power failure, all
     /// running members may have an older layout for a while, although the shards follow this one.
     applied_layout: RefCell<Option<Arc<Layout>>>,
-    removals: RefCell<Removals>,
-    owners: RefCell<Owners>,
+    removals: RefCell<RemovalChecker>,
+    owners: RefCell<KeyOwnership>,
     /// A parent shard that has taken back the slots of a split.
     adopted: Cell<Option<ShardId>>,
     moments: RefCell<Vec<(HostId, TriggerPoint)>>,
@@ -96,16 +96,16 @@ pub struct RunObserver {
 
 /// The checks of one Raft group.
 #[derive(Debug, Default)]
-struct Checks {
+struct GroupChecks {
     elections: Elections,
-    logs: Logs,
+    logs: AppendedEntries,
     committed: CommittedLog,
     machines: StateReports,
     numbers: UsedNodeIds,
     /// In a sharded cluster, the highest applied index. `copied` holds the configuration at that
     /// index.
     newest: u64,
-    copied: Option<CopiedConfig>,
+    copied: Option<RootConfig>,
     has_foreign: bool,
     /// The number of the split that created the group.
     made_by: Option<u64>,
@@ -183,7 +183,7 @@ impl RunObserver {
     }
 
     /// Creates the member registry of a new process on `host`. Dropping it unregisters the members.
-    pub(crate) fn members_on(&self, host: HostId) -> Rc<Members> {
+    pub(crate) fn members_on(&self, host: HostId) -> Rc<ProcessMembers> {
         let members = Rc::default();
         self.processes.borrow_mut().insert(host, Rc::downgrade(&members));
         members

@@ -14,25 +14,27 @@ use quorate_env::tasks::Task;
 
 use crate::check::judgement::CheckResult;
 use crate::check::live::RecoveryTimes;
-use crate::check::tokens::{self, Incidents};
-use crate::check::versioned::{self, ClockDrift};
+use crate::check::tokens::{self, LossCauses};
+use crate::check::versioned::{self, DriftBound};
 use crate::check::violation::Violation;
 use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
 use crate::client::operator::{
-    LayoutChange, OperatorQueue, Request, RoleChange, Verdict, operator,
+    LayoutChange, OperatorQueue, Request, RequestResult, RoleChange, operator,
 };
 use crate::client::probe::{ProbeTargets, Progress, probe};
-use crate::client::swarm::Family;
+use crate::client::swarm::CommandFamily;
 use crate::client::versioned::SharedState;
 use crate::client::workload::{TAGS_IN_GROWTH, session};
-use crate::client::{Clients, ReadLevel, shards, swarm, web};
+use crate::client::{ClientContext, ReadLevel, shards, swarm, web};
 use crate::cluster::Cluster;
 use crate::fault::kind::FaultCounts;
-use crate::fault::{Effects, FaultAction, FaultKind, Plan, Step, TriggerPoint, TriggeredFault};
+use crate::fault::{
+    EffectTracker, FaultAction, FaultKind, Plan, Step, TriggerPoint, TriggeredFault,
+};
 use crate::growth::{GrowthMode, GrowthProgress};
 use crate::history::History;
 use crate::observe::{HashFrequency, RunObserver};
-use crate::setup::{Durability, ExpiryCheck, LeaseCheck, Setup};
+use crate::setup::{Durability, ExpiryCheck, LeaseCheck, RunSettings};
 use crate::shards::tags_of;
 use crate::world::{ExitReason, HostId, KillMode, Listener, Random, SimTime, TraceMode, World};
 
@@ -52,7 +54,7 @@ const WEB_EVERY: u32 = 3;
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Creates the main task of a client that reports its own violations.
-type ClientMain = fn(Clients, Rc<RunObserver>, Env) -> Task;
+type ClientMain = fn(ClientContext, Rc<RunObserver>, Env) -> Task;
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -89,17 +91,17 @@ impl Report {
 }
 
 /// The faults in the run of `seed`.
-pub fn plan(seed: u64, setup: &Setup) -> Plan {
+pub fn plan(seed: u64, setup: &RunSettings) -> Plan {
     Plan::draw(&mut Random::new(seed, "plan"), &setup.profile, &setup.host_set())
 }
 
 /// Runs `seed`.
-pub fn run(seed: u64, setup: &Setup, recording: TraceMode) -> Report {
+pub fn run(seed: u64, setup: &RunSettings, recording: TraceMode) -> Report {
     run_plan(seed, setup, &plan(seed, setup), recording)
 }
 
 /// Runs `seed` with another plan, such as a part of its own, to make a failing run smaller.
-pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: TraceMode) -> Report {
+pub fn run_plan(seed: u64, setup: &RunSettings, plan: &Plan, recording: TraceMode) -> Report {
     let mut world = World::new(seed, recording);
     let logs = world.capture_logs();
     let mut run = Run::new(&mut world, setup, plan);
@@ -112,7 +114,7 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: TraceMode) -> 
     run.effects.gather(run.world, &run.cluster.hosts());
     if let Some(clients) = run.cluster.watch().versioned.get() {
         let drifts = !setup.lease && run.effects.fault_counts.count(FaultKind::ClockDrift) > 0;
-        let clocks = if drifts { ClockDrift::Unbounded } else { ClockDrift::Bounded };
+        let clocks = if drifts { DriftBound::Unbounded } else { DriftBound::Bounded };
         run.violations.extend(versioned::check(&clients.record.borrow(), clocks));
     }
     let incidents = run.incidents(setup, plan);
@@ -166,7 +168,7 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: TraceMode) -> 
 struct Run<'a> {
     world: &'a mut World,
     cluster: Cluster,
-    clients: Clients,
+    clients: ClientContext,
     client_hosts: Vec<HostId>,
     operator_queue: OperatorQueue,
     probe_targets: ProbeTargets,
@@ -177,7 +179,7 @@ struct Run<'a> {
     /// The steps that are still to be done, in order.
     agenda: BTreeMap<(SimTime, usize), Step>,
     numbers: usize,
-    effects: Effects,
+    effects: EffectTracker,
     violations: Vec<Violation>,
     restarts: Random,
     /// The armed faults, each with its index in the plan and its kind.
@@ -195,7 +197,7 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn new(world: &'a mut World, setup: &Setup, plan: &Plan) -> Self {
+    fn new(world: &'a mut World, setup: &RunSettings, plan: &Plan) -> Self {
         let boot = Rc::clone(&setup.boot);
         let mut cluster = Cluster::new(world, setup.nodes, setup.spares, boot, setup.sizes)
             .with_engines(setup.engines)
@@ -211,7 +213,7 @@ impl<'a> Run<'a> {
             cluster.allow_growth();
             tags = TAGS_IN_GROWTH;
         }
-        let mut clients = Clients::new(world.clock(), cluster.addresses()).with_shards(tags);
+        let mut clients = ClientContext::new(world.clock(), cluster.addresses()).with_shards(tags);
         // A node that restarts after all clocks have jumped takes the jump for downtime, and
         // forgets the idempotency keys as after a long pause.
         let all_jump = plan.faults.iter().any(|fault| fault.kind == FaultKind::ClockJumpAll);
@@ -246,7 +248,7 @@ impl<'a> Run<'a> {
             peace: plan.ends,
             ends: plan.ends,
             agenda,
-            effects: Effects::default(),
+            effects: EffectTracker::default(),
             violations: Vec::new(),
             waiting: Vec::new(),
             installs: BTreeMap::new(),
@@ -254,7 +256,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn play(&mut self, setup: &Setup) {
+    fn play(&mut self, setup: &RunSettings) {
         if setup.disks == Durability::Lying {
             for host in self.cluster.hosts() {
                 self.world.disk(host).lie_about_syncs();
@@ -267,7 +269,7 @@ impl<'a> Run<'a> {
             self.cluster.give_zones();
             self.operator_queue.order(Request::Policy(setup.nodes));
         }
-        if setup.families.contains(Family::Quotas) && setup.growth == GrowthMode::Drawn {
+        if setup.families.contains(CommandFamily::Quotas) && setup.growth == GrowthMode::Drawn {
             self.operator_queue.order(Request::Reshape(LayoutChange::Namespace));
         }
         if setup.together {
@@ -376,24 +378,30 @@ impl<'a> Run<'a> {
             self.world.note(None, &format!("operator: {verdict:?}"));
             self.effects.decided(&verdict);
             match verdict {
-                Verdict::NoMember(host, leaving) => {
+                RequestResult::NoMember(host, leaving) => {
                     self.world.power_off(host);
                     let name = self.cluster.name(host);
                     self.cluster.removed(self.world, host, leaving);
                     self.operator_queue.order(Request::Forget(name));
                 }
-                Verdict::Gone(host, leaving) => self.cluster.removed(self.world, host, leaving),
-                Verdict::Succeeded(host) => {
+                RequestResult::Gone(host, leaving) => {
+                    self.cluster.removed(self.world, host, leaving);
+                }
+                RequestResult::Succeeded(host) => {
                     self.clients.now.count("a voter's place was taken in one step");
                     self.cluster.succeeded(host);
                 }
-                Verdict::Voted(RoleChange::Given) => self.clients.now.count("a vote was given"),
-                Verdict::Voted(RoleChange::Taken) => self.clients.now.count("a vote was taken"),
-                Verdict::Reshaped(LayoutChange::Balance) => {
+                RequestResult::Voted(RoleChange::Given) => {
+                    self.clients.now.count("a vote was given");
+                }
+                RequestResult::Voted(RoleChange::Taken) => {
+                    self.clients.now.count("a vote was taken");
+                }
+                RequestResult::Reshaped(LayoutChange::Balance) => {
                     self.way.iter_mut().for_each(GrowthProgress::has_balanced);
                 }
-                Verdict::HandedOver | Verdict::Reshaped(_) => {}
-                Verdict::Stays(host) => self.cluster.stays(host),
+                RequestResult::HandedOver | RequestResult::Reshaped(_) => {}
+                RequestResult::Stays(host) => self.cluster.stays(host),
             }
         }
         self.list_members();
@@ -497,7 +505,7 @@ impl<'a> Run<'a> {
     /// Checks recovery. From [`live::AFTER_PEACE`] on, and within the time limits, every node must
     /// serve, all operator requests must complete, the expected members must be voters, and removed
     /// nodes must stop automatically.
-    fn prove_healing(&mut self, setup: &Setup) {
+    fn prove_healing(&mut self, setup: &RunSettings) {
         let before = live::IN_DOUBT_AND_LOST.map(|words| (words, self.world.times_said(words)));
         self.wait(LAST_REPLIES, || false);
         self.clients.stopping.set(true);
@@ -552,14 +560,14 @@ impl<'a> Run<'a> {
     }
 
     /// Collects the events of the run that limit a guarantee of the swarm.
-    fn incidents(&self, setup: &Setup, plan: &Plan) -> Incidents {
+    fn incidents(&self, setup: &RunSettings, plan: &Plan) -> LossCauses {
         let happened = |kind| self.effects.fault_counts.count(kind) > 0;
         let was_full = happened(FaultKind::FullDisk) || happened(FaultKind::FullDisks);
         let times = |time_of: &dyn Fn(HostId) -> Option<SimTime>| {
             let nodes = self.cluster.addresses().into_iter().zip(self.cluster.hosts());
             nodes.filter_map(|(addr, host)| Some((addr, time_of(host)?))).collect()
         };
-        Incidents {
+        LossCauses {
             affect_all: !plan.rests().is_zero(),
             deaths: times(&|host| self.world.died_at(host)),
             installs: times(&|host| self.installs.get(&host).copied()),

@@ -4,7 +4,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::client::swarm::{Families, Family};
+use crate::client::swarm::{CommandFamily, EnabledFamilies};
 use crate::cluster::{BootFn, LogThresholds};
 use crate::engines::EngineMix;
 use crate::fault::{HostSet, Profile};
@@ -20,7 +20,7 @@ const SHARDS_SEEDS_FROM: u64 = 1_000;
 /// The settings of a run.
 #[derive(Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
-pub struct Setup {
+pub struct RunSettings {
     /// The initial number of nodes.
     pub nodes: u64,
     /// The number of spare hosts that may become nodes.
@@ -28,7 +28,7 @@ pub struct Setup {
     /// The number of client sessions.
     pub sessions: u32,
     /// The command families that each client uses besides registers and counters.
-    pub families: Families,
+    pub families: EnabledFamilies,
     /// Unusual settings and delays.
     pub tuning: Tuning,
     /// Whether some sessions use lease reads.
@@ -99,14 +99,14 @@ pub enum Durability {
     Lying,
 }
 
-impl Setup {
+impl RunSettings {
     /// Creates a setup with three nodes, five sessions, and the faults of the profile `first`.
     pub fn new(boot: Rc<BootFn>) -> Self {
         Self {
             nodes: 3,
             spares: 0,
             sessions: 5,
-            families: Families::default(),
+            families: EnabledFamilies::default(),
             tuning: Tuning::default(),
             lease: false,
             leases: LeaseCheck::Judged,
@@ -158,12 +158,12 @@ impl Setup {
     /// Adds the swarm's `families`, a matching tuning, and faults that target the leader's states.
     /// Returns the setup unchanged if `families` is empty.
     #[must_use]
-    pub fn with_swarm(self, seed: u64, families: Families) -> Self {
+    pub fn with_swarm(self, seed: u64, families: EnabledFamilies) -> Self {
         if families.is_empty() {
             return self;
         }
         let mut setup = Self { tuning: Tuning::drawn(seed, &families), families, ..self };
-        if setup.families.contains(Family::Eviction) {
+        if setup.families.contains(CommandFamily::Eviction) {
             // A leader with the disk engine compares the size of its files with the memory limit.
             // Its files exceed such a small limit permanently.
             setup.engines = EngineMix::Memory;
@@ -191,7 +191,7 @@ impl Setup {
         Self { shards, together: random.one_in(2), profile, ..self }
     }
 
-    /// As [`Setup::drawn`], but never with shards.
+    /// As [`RunSettings::drawn`], but never with shards.
     pub fn without_shards(seed: u64, boot: Rc<BootFn>) -> Self {
         let mut random = Random::new(seed, "setup");
         let nodes = *random.pick(&[1, 3, 3, 3, 3, 5, 5, 7]).unwrap_or(&3);
@@ -242,7 +242,7 @@ impl Setup {
     }
 }
 
-impl fmt::Debug for Setup {
+impl fmt::Debug for RunSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::fault::{FaultAction, Plan};
 use crate::run::run_plan;
-use crate::setup::Setup;
+use crate::setup::RunSettings;
 use crate::world::{HostId, SimTime, TraceMode};
 
 /// The maximum number of runs for shrinking one seed.
@@ -20,7 +20,7 @@ const CLOSE: Duration = Duration::from_millis(250);
 
 /// The part of a seed's plan and cluster that is kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reduction {
+pub struct ReducedCase {
     /// The plan indexes of the faults to keep.
     pub faults: Vec<usize>,
     /// The number of nodes to keep.
@@ -33,9 +33,9 @@ pub struct Reduction {
     pub without: Vec<(usize, usize)>,
 }
 
-impl Reduction {
+impl ReducedCase {
     /// Keeps everything.
-    pub fn nothing(setup: &Setup, plan: &Plan) -> Self {
+    pub fn nothing(setup: &RunSettings, plan: &Plan) -> Self {
         let faults = (0..plan.faults.len()).collect();
         let (nodes, sessions) = (setup.nodes, setup.sessions);
         Self { faults, nodes, sessions, ..Self::default() }
@@ -67,7 +67,7 @@ impl Reduction {
     }
 
     /// Reduces a complete setup and plan to this subset.
-    pub fn apply(&self, setup: Setup, mut plan: Plan) -> (Setup, Plan) {
+    pub fn apply(&self, setup: RunSettings, mut plan: Plan) -> (RunSettings, Plan) {
         let host = |number: u64| HostId(u16::try_from(number).unwrap_or(u16::MAX));
         let fewer = self.nodes < setup.nodes;
         let spares = if fewer { 0 } else { setup.spares };
@@ -99,11 +99,11 @@ impl Reduction {
             });
             !fault.acts.is_empty()
         });
-        (Setup { nodes: self.nodes, sessions: self.sessions, spares, ..setup }, plan)
+        (RunSettings { nodes: self.nodes, sessions: self.sessions, spares, ..setup }, plan)
     }
 }
 
-impl std::fmt::Display for Reduction {
+impl std::fmt::Display for ReducedCase {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let faults: Vec<String> = self.faults.iter().map(ToString::to_string).collect();
         write!(f, "{}/{}/{}", faults.join(","), self.nodes, self.sessions)?;
@@ -119,16 +119,16 @@ impl std::fmt::Display for Reduction {
 
 struct Shrinker<'a> {
     seed: u64,
-    setup: &'a Setup,
+    setup: &'a RunSettings,
     plan: &'a Plan,
     properties: Vec<&'static str>,
     runs: u32,
-    best: Reduction,
+    best: ReducedCase,
 }
 
 impl Shrinker<'_> {
     /// Runs `cut`, and keeps it as the best result if it violates one of the same properties.
-    fn still_fails(&mut self, cut: Reduction) -> bool {
+    fn still_fails(&mut self, cut: ReducedCase) -> bool {
         if self.runs == RUNS_MAX {
             return false;
         }
@@ -166,7 +166,7 @@ impl Shrinker<'_> {
         while most - least > CLOSE && self.runs < RUNS_MAX {
             let middle = least + (most - least) / 2;
             let ends_ms = Some(middle.as_micros() / 1_000);
-            if self.still_fails(Reduction { ends_ms, ..self.best.clone() }) {
+            if self.still_fails(ReducedCase { ends_ms, ..self.best.clone() }) {
                 most = middle;
             } else {
                 least = middle;
@@ -190,11 +190,12 @@ impl Shrinker<'_> {
 
     fn smaller_cluster(&mut self) {
         while self.best.sessions > 1
-            && self.still_fails(Reduction { sessions: self.best.sessions - 1, ..self.best.clone() })
+            && self
+                .still_fails(ReducedCase { sessions: self.best.sessions - 1, ..self.best.clone() })
         {
         }
         while self.best.nodes > 1
-            && self.still_fails(Reduction { nodes: self.best.nodes - 1, ..self.best.clone() })
+            && self.still_fails(ReducedCase { nodes: self.best.nodes - 1, ..self.best.clone() })
         {
         }
     }
@@ -203,11 +204,11 @@ impl Shrinker<'_> {
 /// Minimizes the run of a failing seed. Returns the result and its description.
 pub fn shrink(
     seed: u64,
-    setup: &Setup,
+    setup: &RunSettings,
     plan: &Plan,
     properties: Vec<&'static str>,
-) -> (Reduction, String) {
-    let best = Reduction::nothing(setup, plan);
+) -> (ReducedCase, String) {
+    let best = ReducedCase::nothing(setup, plan);
     let mut search = Shrinker { seed, setup, plan, properties, runs: 0, best };
     search.fewer_faults();
     search.smaller_cluster();
@@ -242,16 +243,16 @@ mod tests {
     #[test]
     fn cut_round_trips_through_its_text_format() {
         for cut in [
-            Reduction { faults: vec![1, 7], nodes: 3, sessions: 2, ..Reduction::default() },
-            Reduction { faults: vec![], nodes: 1, sessions: 1, ..Reduction::default() },
-            Reduction {
+            ReducedCase { faults: vec![1, 7], nodes: 3, sessions: 2, ..ReducedCase::default() },
+            ReducedCase { faults: vec![], nodes: 1, sessions: 1, ..ReducedCase::default() },
+            ReducedCase {
                 faults: vec![2],
                 nodes: 1,
                 sessions: 1,
                 ends_ms: Some(9_250),
                 without: vec![],
             },
-            Reduction {
+            ReducedCase {
                 faults: vec![2],
                 nodes: 1,
                 sessions: 1,
@@ -259,16 +260,17 @@ mod tests {
                 without: vec![(2, 0), (2, 3)],
             },
         ] {
-            assert_eq!(Reduction::parse(&cut.to_string()), Some(cut));
+            assert_eq!(ReducedCase::parse(&cut.to_string()), Some(cut));
         }
-        assert_eq!(Reduction::parse("1,x/3/2"), None);
-        assert_eq!(Reduction::parse("1"), None);
-        assert_eq!(Reduction::parse("1/3/2/x"), None);
+        assert_eq!(ReducedCase::parse("1,x/3/2"), None);
+        assert_eq!(ReducedCase::parse("1"), None);
+        assert_eq!(ReducedCase::parse("1/3/2/x"), None);
     }
 
     #[test]
     fn fewer_sessions_leave_the_spares_and_their_faults() {
-        let setup = Setup { spares: 2, sessions: 5, ..Setup::new(crate::member::boot()) };
+        let setup =
+            RunSettings { spares: 2, sessions: 5, ..RunSettings::new(crate::member::boot()) };
         let at = SimTime::from_ms;
         let links = vec![(HostId(6), HostId(1)), (HostId(9), HostId(1))];
         let faults = vec![
@@ -282,14 +284,14 @@ mod tests {
             },
         ];
         let plan = Plan { faults, ends: at(100) };
-        let whole = Reduction::nothing(&setup, &plan);
-        let cut = Reduction { sessions: 1, ends_ms: Some(3), ..whole.clone() };
+        let whole = ReducedCase::nothing(&setup, &plan);
+        let cut = ReducedCase { sessions: 1, ends_ms: Some(3), ..whole.clone() };
         let (small, rest) = cut.apply(setup.clone(), plan.clone());
         assert_eq!((small.spares, small.sessions, rest.faults.len()), (2, 1, 2));
         let cut_clients = rest.faults.last().map(|fault| fault.acts.clone());
         let left = FaultAction::Cut(vec![(HostId(6), HostId(1))]);
         assert_eq!(cut_clients, Some(vec![(at(2), left)]));
-        let without = Reduction { without: vec![(0, 0)], ..whole };
+        let without = ReducedCase { without: vec![(0, 0)], ..whole };
         assert_eq!(without.apply(setup, plan).1.faults.len(), 1);
     }
 }

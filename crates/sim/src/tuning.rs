@@ -9,7 +9,7 @@ use quorate_env::cipher::{CredentialKind, EncryptedStream, HandshakeFuture};
 use quorate_env::{Cipher, Stream};
 use quorate_node::{Config, Secret};
 
-use crate::client::swarm::{Families, Family};
+use crate::client::swarm::{CommandFamily, EnabledFamilies};
 use crate::world::Random;
 
 /// The worker threads whose jobs keep a speculative execution, a long entry, a staged write or a
@@ -68,7 +68,7 @@ impl Cipher for NullCipher {
 
 impl Tuning {
     /// Chooses the tuning of `seed` for a run with `families`.
-    pub fn drawn(seed: u64, families: &Families) -> Self {
+    pub fn drawn(seed: u64, families: &EnabledFamilies) -> Self {
         let mut random = Random::new(seed, "tuning");
         let mut ms = |choices: &[u64]| {
             random.pick(choices).filter(|ms| **ms > 0).map(|ms| Duration::from_millis(*ms))
@@ -86,9 +86,10 @@ impl Tuning {
         };
         // The keys without a TTL must fit, or the cluster would rightly reject the final writes.
         let megabytes = 2 + families.heavy_count();
-        let memory = families.contains(Family::Eviction).then_some((megabytes << 20, policy));
+        let memory =
+            families.contains(CommandFamily::Eviction).then_some((megabytes << 20, policy));
         let (encrypts, copies_on_write) = (random.one_in(2), random.one_in(3));
-        let is_corruptible = families.contains(Family::Divergence);
+        let is_corruptible = families.contains(CommandFamily::Divergence);
         Self {
             slow_lanes,
             busy_threshold,

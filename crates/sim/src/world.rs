@@ -47,7 +47,7 @@ pub use self::logs::Listener;
 use self::net::{NetControl, SimNet};
 pub use self::rng::Random;
 use self::rng::SimRng;
-use self::shared::Shared;
+use self::shared::WorldState;
 use self::tasks::{SimTasks, take_spawned};
 pub use self::time::SimTime;
 use self::timeline::Event;
@@ -59,11 +59,11 @@ const POLL_COST: Duration = Duration::from_nanos(500);
 /// A handle that reads the true simulated time from inside a task. It is for the clients' history,
 /// not for nodes.
 #[derive(Clone)]
-pub struct TrueClock(Source);
+pub struct TrueClock(TimeSource);
 
 #[derive(Clone)]
-enum Source {
-    World(Arc<Shared>),
+enum TimeSource {
+    World(Arc<WorldState>),
     Machine { clock: Arc<dyn Clock>, since: Mono },
 }
 
@@ -72,34 +72,34 @@ impl TrueClock {
     /// counts no branches and records no trace.
     pub fn of_machine(clock: Arc<dyn Clock>) -> Self {
         let since = clock.now();
-        Self(Source::Machine { clock, since })
+        Self(TimeSource::Machine { clock, since })
     }
 
     /// Returns the true simulated time.
     pub fn get(&self) -> SimTime {
         match &self.0 {
-            Source::World(shared) => shared.now(),
-            Source::Machine { clock, since } => SimTime::ZERO + clock.now().since(*since),
+            TimeSource::World(shared) => shared.now(),
+            TimeSource::Machine { clock, since } => SimTime::ZERO + clock.now().since(*since),
         }
     }
 
     /// Counts a reached branch for the coverage report.
     pub fn count(&self, branch: &str) {
-        if let Source::World(shared) = &self.0 {
+        if let TimeSource::World(shared) = &self.0 {
             shared.count(branch);
         }
     }
 
     /// Records the bytes that are written to `addr` from now on. See [`World::take_written`].
     pub fn record_bytes_to(&self, addr: &str) {
-        if let Source::World(shared) = &self.0 {
+        if let TimeSource::World(shared) = &self.0 {
             lock(&shared.written).entry(addr.to_owned()).or_default();
         }
     }
 
     /// Adds a line about the running host to the trace.
     pub fn tell(&self, what: &str) {
-        if let Source::World(shared) = &self.0 {
+        if let TimeSource::World(shared) = &self.0 {
             let host = *lock(&shared.current);
             lock(&shared.trace).log(self.get(), host, what);
         }
@@ -121,7 +121,7 @@ const POLLS_MAX: u64 = 200_000;
 const STEPS_MAX: u64 = 3_000_000;
 const _: () = assert!(POLLS_MAX < STEPS_MAX);
 
-struct Machine {
+struct HostState {
     name: String,
     incarnations: u64,
     /// The running process.
@@ -133,7 +133,7 @@ struct Machine {
     parked: Vec<Arc<LaneQueue>>,
 }
 
-impl Machine {
+impl HostState {
     fn runs_tasks(&self) -> bool {
         let is_blocked = |life: &Arc<Incarnation>| life.is_blocked.load(Ordering::Relaxed);
         self.paused.is_none() && !self.life.as_ref().is_some_and(is_blocked)
@@ -142,9 +142,9 @@ impl Machine {
 
 /// The simulated hosts, with their clocks, disks, network and tasks.
 pub struct World {
-    shared: Arc<Shared>,
+    shared: Arc<WorldState>,
     executor: Executor,
-    machines: BTreeMap<HostId, Machine>,
+    machines: BTreeMap<HostId, HostState>,
     /// The number of polls since all tasks were last idle.
     polls: u64,
     /// Events and polls so far.
@@ -162,7 +162,7 @@ impl fmt::Debug for World {
 impl World {
     /// An empty world.
     pub fn new(seed: u64, recording: TraceMode) -> Self {
-        let shared = Arc::new(Shared::new(seed, recording));
+        let shared = Arc::new(WorldState::new(seed, recording));
         let executor = Executor::new(seed, Arc::clone(&shared.ready));
         Self { shared, executor, machines: BTreeMap::new(), polls: 0, steps: 0, all_polls: 0 }
     }
@@ -175,7 +175,7 @@ impl World {
         lock(&self.shared.disks).add(host);
         lock(&self.shared.wire).add(host, name);
         self.shared.event(Some(host), format_args!("is {name}"));
-        let machine = Machine {
+        let machine = HostState {
             name: name.to_owned(),
             incarnations: 0,
             life: None,
@@ -199,7 +199,7 @@ impl World {
 
     /// Returns a handle that reads the true simulated time.
     pub fn clock(&self) -> TrueClock {
-        TrueClock(Source::World(Arc::clone(&self.shared)))
+        TrueClock(TimeSource::World(Arc::clone(&self.shared)))
     }
 
     /// Returns the seed's random number stream for `label`, for the code that controls the
@@ -423,7 +423,7 @@ impl World {
             return true;
         }
         let machines = &self.machines;
-        let runs = |host| machines.get(&host).is_some_and(Machine::runs_tasks);
+        let runs = |host| machines.get(&host).is_some_and(HostState::runs_tasks);
         if let Some((task, host)) = self.executor.pick(runs) {
             lock(&self.shared.trace).count(task);
             self.polls += 1;

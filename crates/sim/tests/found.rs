@@ -17,11 +17,11 @@ use quorate_consensus::{
 use quorate_env::tasks::Task;
 use quorate_env::{Env, OpenMode};
 use quorate_sim::campaign::Campaign;
-use quorate_sim::client::swarm::Families;
+use quorate_sim::client::swarm::EnabledFamilies;
 use quorate_sim::fault::Profile;
 use quorate_sim::member::boot;
 use quorate_sim::run::run;
-use quorate_sim::setup::Setup;
+use quorate_sim::setup::RunSettings;
 use quorate_sim::world::{ExitReason, TraceMode, World};
 
 /// Runs `main` on its own simulated host, and returns how the process ended.
@@ -253,8 +253,9 @@ fn a_removed_leader_handles_acknowledgements_of_later_entries() {
 fn a_member_that_has_not_applied_the_cluster_format_answers_loading() {
     let storm = Duration::from_millis(1)..Duration::from_millis(2);
     let profile = Profile { calm: Duration::ZERO, storm, ..Profile::calm() };
-    let families = Families::parse("pipelines").expect("a family");
-    let setup = Setup { nodes: 5, sessions: 9, profile, families, ..Setup::new(boot()) };
+    let families = EnabledFamilies::parse("pipelines").expect("a family");
+    let setup =
+        RunSettings { nodes: 5, sessions: 9, profile, families, ..RunSettings::new(boot()) };
     let report = run(0, &setup, TraceMode::Digest);
     assert_eq!(report.judgement.violations, []);
     let is_loading = |branch: &String| branch.starts_with("LOADING");

@@ -2,17 +2,17 @@
 //! the simulator's binary.
 
 use quorate_sim::campaign::Campaign;
-use quorate_sim::client::swarm::Family;
+use quorate_sim::client::swarm::CommandFamily;
 use quorate_sim::engines::EngineMix;
 use quorate_sim::fault::{FaultKind, Plan};
 use quorate_sim::member::boot;
 use quorate_sim::run::{plan, run};
-use quorate_sim::setup::Setup;
+use quorate_sim::setup::RunSettings;
 use quorate_sim::world::TraceMode;
 
 #[test]
 fn a_single_real_node_passes_all_checks() {
-    let setup = Setup { nodes: 1, ..Setup::new(boot()) };
+    let setup = RunSettings { nodes: 1, ..RunSettings::new(boot()) };
     for seed in 0..5 {
         let report = run(seed, &setup, TraceMode::Digest);
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
@@ -22,7 +22,7 @@ fn a_single_real_node_passes_all_checks() {
 #[test]
 fn three_real_nodes_pass_all_checks() {
     for seed in 0..3 {
-        let report = run(seed, &Setup::new(boot()), TraceMode::Digest);
+        let report = run(seed, &RunSettings::new(boot()), TraceMode::Digest);
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
         assert!(report.history.outcomes().0 > 300, "seed {seed}: {:?}", report.history.outcomes());
     }
@@ -42,7 +42,7 @@ fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {
 }
 
 /// A predicate that selects the seeds whose setup and plan the test needs.
-type SeedFilter = dyn Fn(&Setup, &Plan) -> bool;
+type SeedFilter = dyn Fn(&RunSettings, &Plan) -> bool;
 
 #[test]
 fn runs_are_deterministic_for_every_kind_of_setup() {
@@ -65,7 +65,7 @@ fn runs_are_deterministic_for_every_kind_of_setup() {
             setup.shards == 0 && setup.nodes == 3 && has_both
         }),
         ("scripts, queues and eviction", &|setup, plan| {
-            let families = [Family::Scripts, Family::Queues, Family::Eviction];
+            let families = [CommandFamily::Scripts, CommandFamily::Queues, CommandFamily::Eviction];
             families.into_iter().all(|family| setup.families.contains(family))
                 && has(plan, &[FaultKind::AtLeaderState])
         }),

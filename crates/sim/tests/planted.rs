@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_consensus::planted::PlantedBug;
 use quorate_sim::campaign::{CONTROL, Campaign, Outcome};
-use quorate_sim::client::swarm::Families;
+use quorate_sim::client::swarm::EnabledFamilies;
 use quorate_sim::setup::Durability;
 use quorate_sim::world::TraceMode;
 
@@ -39,7 +39,8 @@ impl BugSearch {
 
     fn campaign(self, planted: Option<PlantedBug>) -> Campaign {
         let profile = self.profile.map(str::to_owned);
-        let families = self.families.map(|names| Families::parse(names).expect("known families"));
+        let families =
+            self.families.map(|names| EnabledFamilies::parse(names).expect("known families"));
         Campaign { planted, profile, families, failed_max: u64::MAX, ..Campaign::default() }
     }
 }
@@ -154,18 +155,12 @@ const fn place(bug: PlantedBug) -> BugSearch {
         }
         PlantedBug::RemovalIgnoresShards => BugSearch { properties: &["removed last"], ..groups },
         PlantedBug::ShardsKeepVotes => BugSearch { properties: &["shard votes"], ..groups },
-        PlantedBug::LeadsStay => {
-            BugSearch { profile: Some("shard-members"), properties: &["leads"], ..groups }
-        }
-        PlantedBug::ForkOneEntryLate => {
-            BugSearch { profile: Some("steps"), properties: &["fork"], ..groups }
-        }
+        PlantedBug::LeadsStay => BugSearch::new("shard-members", 40, &["leads"]),
+        PlantedBug::ForkOneEntryLate => BugSearch::new("steps", 40, &["fork"]),
         PlantedBug::AnsweredBeforeCopy => BugSearch { properties: &["every shard"], ..groups },
         PlantedBug::AnswersOvertake => BugSearch { properties: &["replies"], ..groups },
         PlantedBug::WatchSplitsRevisions => versioned,
-        PlantedBug::WatchSkipsCompacted => {
-            BugSearch { properties: &["watch", "progress"], ..versioned }
-        }
+        PlantedBug::WatchSkipsCompacted => BugSearch::new("versioned", 60, &["watch", "progress"]),
         PlantedBug::WatchWithoutBarrier => BugSearch { properties: &["revisions"], ..versioned },
         PlantedBug::PassWithoutPrevKv => BugSearch { properties: &["previous value"], ..versioned },
         PlantedBug::ProgressBeforeEvents | PlantedBug::ProgressBelowStart => {

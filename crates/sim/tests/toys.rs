@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use quorate_sim::fault::Profile;
 use quorate_sim::run::{Report, plan, run, run_plan};
-use quorate_sim::setup::{ExpiryCheck, Setup};
+use quorate_sim::setup::{ExpiryCheck, RunSettings};
 use quorate_sim::toy::{Defect, boot};
 use quorate_sim::world::TraceMode;
 
-fn setup(defect: Defect) -> Setup {
-    Setup { lifetimes: ExpiryCheck::Ignored, ..Setup::new(boot(defect)) }
+fn setup(defect: Defect) -> RunSettings {
+    RunSettings { lifetimes: ExpiryCheck::Ignored, ..RunSettings::new(boot(defect)) }
 }
 
 fn report(seed: u64, defect: Defect) -> Report {
@@ -84,7 +84,7 @@ fn cluster_that_does_not_heal_is_found() {
 fn the_harsh_profile_runs_and_counts_its_faults() {
     // The toy has no other node to fetch its state from, so it may lose data here: this only tests
     // the simulator.
-    let setup = Setup { profile: Profile::harsh(), ..setup(Defect::None) };
+    let setup = RunSettings { profile: Profile::harsh(), ..setup(Defect::None) };
     for seed in 0..5 {
         let (one, two) =
             (run(seed, &setup, TraceMode::Digest), run(seed, &setup, TraceMode::Digest));

@@ -99,7 +99,7 @@ impl HandshakeWorker {
 }
 
 /// The TLS state after a handshake, and its connection.
-pub(crate) type Established = (Box<Connection>, Transport);
+pub(crate) type TlsSession = (Box<Connection>, Transport);
 
 /// Performs the handshake of `tls`, as a client or as a server.
 ///
@@ -110,7 +110,7 @@ pub(crate) async fn shake(
     handshakes: &HandshakeWorker,
     stream: Box<dyn Stream>,
     tls: impl Into<Connection>,
-) -> io::Result<Established> {
+) -> io::Result<TlsSession> {
     let (mut tls, mut wire) = (Box::new(tls.into()), Transport::new(stream));
     // A client sends the first message.
     poll_fn(|cx| wire.poll_send(cx, &mut tls)).await?;

@@ -28,7 +28,7 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::error::TlsError;
 use crate::files::{certificate, provider, read_trust};
 use crate::handshake::{
-    Established, HandshakePhase, HandshakeWorker, Shared, locked, shake, shared,
+    HandshakePhase, HandshakeWorker, Shared, TlsSession, locked, shake, shared,
 };
 use crate::pair::Pair;
 use crate::reasons::{explain, failed};
@@ -170,7 +170,7 @@ impl Cipher for MemberCipher {
     }
 }
 
-fn encrypted((tls, wire): Established) -> io::Result<EncryptedStream> {
+fn encrypted((tls, wire): TlsSession) -> io::Result<EncryptedStream> {
     let binding = tls.export_keying_material([0; 32], BINDING, None).map_err(failed)?;
     Ok(EncryptedStream { stream: Box::new(TlsStream::new(tls, wire)), binding })
 }

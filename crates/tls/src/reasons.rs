@@ -36,11 +36,11 @@ pub(crate) const NEEDS_VERSION_3: &str = "the peer's certificate is X.509 versio
 /// A reason that `rustls` has no error for.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Refusal(String);
+struct RejectReason(String);
 
 /// The error that refuses a certificate for this reason.
 pub(crate) fn refusal(reason: impl Into<String>) -> Error {
-    CertificateError::Other(OtherError(Arc::new(Refusal(reason.into())))).into()
+    CertificateError::Other(OtherError(Arc::new(RejectReason(reason.into())))).into()
 }
 
 /// The error of a connection on which TLS has failed.
@@ -91,7 +91,7 @@ fn of_certificate(error: &CertificateError) -> String {
             );
         }
         CertificateError::Other(OtherError(error)) => {
-            if let Some(Refusal(reason)) = error.downcast_ref() {
+            if let Some(RejectReason(reason)) = error.downcast_ref() {
                 return reason.clone();
             }
             of_chain(error.downcast_ref())

@@ -61,7 +61,7 @@ pub(super) const AMONG_OTHERS: &[&str] = &[
 
 /// The `nth` hit of a failpoint.
 #[derive(Clone, Debug)]
-pub(super) struct Point {
+pub(super) struct FailpointHit {
     pub(super) name: String,
     pub(super) nth: u64,
 }

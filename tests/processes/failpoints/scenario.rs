@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use super::points::Point;
+use super::points::FailpointHit;
 use super::walk::{FailpointRun, MEDIUM_BYTES, ScenarioEnd};
 use crate::client::{NodeClient, Outcome};
 use crate::cluster::{Cluster, JoinMode};
@@ -46,7 +46,7 @@ pub(super) enum Scenario {
 }
 
 impl Scenario {
-    pub(super) fn play(self, walk: &mut FailpointRun, point: Option<&Point>) -> ScenarioEnd {
+    pub(super) fn play(self, walk: &mut FailpointRun, point: Option<&FailpointHit>) -> ScenarioEnd {
         walk.arm(point);
         match self {
             Self::Bootstrap | Self::Leftovers | Self::HalfBootstrapped => {

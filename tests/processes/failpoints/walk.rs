@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 
-use super::points::Point;
+use super::points::FailpointHit;
 use crate::client::{NodeClient, Outcome};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
@@ -78,7 +78,7 @@ impl FailpointRun {
 
     /// Configures the victim's next run to crash at `point`, or without a `point` to record the
     /// failpoints that it reaches.
-    pub(super) fn arm(&mut self, point: Option<&Point>) {
+    pub(super) fn arm(&mut self, point: Option<&FailpointHit>) {
         drop(fs::remove_file(&self.arrivals));
         let variable = match point {
             Some(point) => (ARMED.to_owned(), format!("{}@{}", point.name, point.nth)),
@@ -312,8 +312,8 @@ impl FailpointRun {
 
     /// Crashes the victim while it writes the log's first manifest, and arms `next` for the
     /// following run.
-    pub(super) fn bootstrap_half_way(&mut self, next: Option<&Point>) {
-        let here = Point { name: "log/manifest.tmp write half".to_owned(), nth: 1 };
+    pub(super) fn bootstrap_half_way(&mut self, next: Option<&FailpointHit>) {
+        let here = FailpointHit { name: "log/manifest.tmp write half".to_owned(), nth: 1 };
         self.arm(Some(&here));
         self.cluster.restart(self.victim);
         assert_eq!(self.wait_until_it_serves(), ScenarioEnd::Died);

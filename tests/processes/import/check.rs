@@ -6,7 +6,7 @@ use super::running::replica_of;
 use super::servers::{self, Redis, ask};
 use crate::client::connect;
 use crate::cluster::Cluster;
-use crate::redis_differential::reference::Reference;
+use crate::redis_differential::reference::ReferenceKind;
 
 #[track_caller]
 fn assert_names(said: &str, parts: &[&str]) {
@@ -17,7 +17,7 @@ fn assert_names(said: &str, parts: &[&str]) {
 
 #[test]
 fn a_check_of_a_replica_names_the_differences_of_all_servers_of_the_source() {
-    let Some(program) = Reference::Valkey.program() else { return };
+    let Some(program) = ReferenceKind::Valkey.program() else { return };
     let flags = "--notify-keyspace-events Ex --maxmemory-policy allkeys-lru --timeout 300";
     let flags = [&Vec::from_iter(flags.split(' '))[..], &["--rename-command", "FLUSHALL", ""]];
     let databases = ["--databases", "32"];

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::client::{command, connect};
 use crate::patience::{LONG, until};
 use crate::process::free_addr;
-use crate::redis_differential::reference::Reference;
+use crate::redis_differential::reference::ReferenceKind;
 use crate::tool;
 
 /// The server on the PATH, which is Redis 7.0 on Debian.
@@ -20,11 +20,11 @@ pub(crate) fn old() -> Option<String> {
 }
 
 pub(crate) fn newest() -> Option<String> {
-    Reference::Redis.program()
+    ReferenceKind::Redis.program()
 }
 
 pub(crate) fn all() -> Vec<String> {
-    [old(), newest(), Reference::Valkey.program()].into_iter().flatten().collect()
+    [old(), newest(), ReferenceKind::Valkey.program()].into_iter().flatten().collect()
 }
 
 pub(crate) fn free_port() -> String {

@@ -11,7 +11,7 @@ use super::servers::{self, Redis, ask, assert_equal, text};
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
-use crate::redis_differential::reference::Reference;
+use crate::redis_differential::reference::ReferenceKind;
 
 /// Settings that change how a server encodes and saves its values.
 const UNUSUAL: &str = "--stream-node-max-entries 2 --hll-sparse-max-bytes 30 --rdbchecksum no \
@@ -122,7 +122,7 @@ fn a_cut_over_succeeds_with_values_that_each_server_writes_or_computes_in_its_ow
 #[test]
 fn writes_that_only_the_source_accepts_in_that_form_are_followed() {
     let cluster = Cluster::of(1);
-    for program in [servers::newest(), Reference::Valkey.program()].into_iter().flatten() {
+    for program in [servers::newest(), ReferenceKind::Valkey.program()].into_iter().flatten() {
         let redis = unusual(&program);
         let code = "#!lua name=both\nredis.register_function('one', function() return 1 end)";
         let import =
@@ -180,7 +180,7 @@ fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_re
             "\"array\" of database 0: Quorate can't hold an array",
         ]);
     }
-    let Some(program) = Reference::Valkey.program() else { return };
+    let Some(program) = ReferenceKind::Valkey.program() else { return };
     let redis = Redis::start(&program, &flags);
     redis.tell("GEOADD places 13 52 a; GEOSEARCHSTORE inside places BYPOLYGON 3 12 51 14 51 13 54");
     let code = "#!lua name=own\nlocal v = server.VALKEY_VERSION server.register_function('f', function() end)";

@@ -9,7 +9,7 @@ use crate::patience::until;
 use crate::tool;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reference {
+pub(crate) enum ReferenceKind {
     Redis,
     Valkey,
 }
@@ -17,11 +17,11 @@ pub(crate) enum Reference {
 /// A reference server process without persistence, which is killed on drop.
 pub(crate) struct Server {
     child: Child,
-    pub(crate) reference: Reference,
+    pub(crate) reference: ReferenceKind,
     pub(crate) addr: String,
 }
 
-impl Reference {
+impl ReferenceKind {
     /// Returns the environment variable that names the executable, the default executable, and the
     /// minimum version.
     fn facts(self) -> (&'static str, &'static str, [u32; 2]) {
@@ -46,7 +46,7 @@ impl Reference {
         Some(program)
     }
 
-    /// Starts the server if its [program](Reference::program) is available.
+    /// Starts the server if its [program](ReferenceKind::program) is available.
     pub(crate) fn start(self) -> Option<Server> {
         let program = self.program()?;
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -68,7 +68,10 @@ impl Reference {
 
 /// Starts every reference server that is available.
 pub(crate) fn servers() -> Vec<Server> {
-    [Reference::Redis, Reference::Valkey].into_iter().filter_map(Reference::start).collect()
+    [ReferenceKind::Redis, ReferenceKind::Valkey]
+        .into_iter()
+        .filter_map(ReferenceKind::start)
+        .collect()
 }
 
 /// Returns the major and minor version that `program --version` reports.

@@ -14,7 +14,7 @@ use crate::import::servers::{self, Redis, assert_equal, text};
 use crate::import::{Import, assert_finished};
 use crate::patience::{LONG, until};
 use crate::quorate;
-use crate::redis_differential::reference::Reference;
+use crate::redis_differential::reference::ReferenceKind;
 
 /// A key of each shard.
 const KEYS: [&str; 4] = ["b", "c", "d", "a"];
@@ -36,7 +36,7 @@ fn assert_finished_in_all_shards(cluster: &Cluster) {
 
 #[test]
 fn files_and_servers_arrive_in_all_shards_and_an_export_brings_them_back() {
-    let (Some(newest), Some(valkey)) = (servers::newest(), Reference::Valkey.program()) else {
+    let (Some(newest), Some(valkey)) = (servers::newest(), ReferenceKind::Valkey.program()) else {
         return;
     };
     for (engine, (program, target)) in

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::Plan;
 use super::fault::{ALWAYS, Fault, OF_CLOCKS, OF_DISKS, OF_MEMBERS, ON_WIRES, Repair};
-use super::operator::{Operation, Operator, Verdict};
+use super::operator::{Operation, OperationResult, Operator};
 use super::roster::{ExpectedMembers, MemberState};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
@@ -264,7 +264,7 @@ impl<'a> Nemesis<'a> {
             *self.verdicts.entry(format!("{word} {verdict:?}")).or_default() += 1;
             // Once its removal is acknowledged, a node must be dispensable, even if it has not
             // learned of the removal.
-            if let (Operation::Remove(node), Verdict::Done) = (order, verdict)
+            if let (Operation::Remove(node), OperationResult::Done) = (order, verdict)
                 && self.random.below(2) == 0
             {
                 self.kill(node);

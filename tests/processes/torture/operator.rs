@@ -49,7 +49,7 @@ pub(super) enum Operation {
 
 /// The outcome of a membership operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum OperationResult {
     Done,
     /// Nothing has changed.
     Refused,
@@ -76,7 +76,7 @@ struct OperatorState {
 /// A handle to a running operator thread.
 pub(super) struct Operator {
     orders: mpsc::Sender<Operation>,
-    verdicts: mpsc::Receiver<(Operation, Verdict)>,
+    verdicts: mpsc::Receiver<(Operation, OperationResult)>,
     desk: Arc<Mutex<OperatorState>>,
     current: Option<Operation>,
     stop: Arc<AtomicBool>,
@@ -84,7 +84,7 @@ pub(super) struct Operator {
 
 /// A member's response to a membership request.
 #[derive(Debug)]
-enum AdminOutcome {
+enum AdminReply {
     Done(Value),
     Refused(String),
     NotApplied,
@@ -150,7 +150,7 @@ impl Operator {
     }
 
     /// Returns the outcome of the current operation once it has finished.
-    pub(super) fn verdict(&mut self) -> Option<(Operation, Verdict)> {
+    pub(super) fn verdict(&mut self) -> Option<(Operation, OperationResult)> {
         let heard = self.verdicts.try_recv().ok()?;
         self.current = None;
         Some(heard)
@@ -170,7 +170,7 @@ impl Drop for Operator {
 
 impl OperatorThread {
     /// Runs an operation. Returns `None` if the operator has been stopped.
-    fn carry_out(&mut self, order: Operation) -> Option<Verdict> {
+    fn carry_out(&mut self, order: Operation) -> Option<OperationResult> {
         match order {
             Operation::Await(node) => self.see(node),
             Operation::Add(node) => self.add(node),
@@ -181,7 +181,7 @@ impl OperatorThread {
             Operation::Transfer(to) => {
                 let to = to.map(|node| json!({ "to": self.name(node) }));
                 self.ask("POST /v1/cluster/transfer", to.as_ref());
-                Some(Verdict::Done)
+                Some(OperationResult::Done)
             }
         }
     }
@@ -202,24 +202,24 @@ impl OperatorThread {
         (!self.stop.load(Ordering::Relaxed)).then_some(())
     }
 
-    fn see(&mut self, node: usize) -> Option<Verdict> {
+    fn see(&mut self, node: usize) -> Option<OperationResult> {
         let name = self.name(node);
         while !self.members().is_some_and(|members| members.contains_key(&name)) {
             self.pause()?;
         }
-        Some(Verdict::Done)
+        Some(OperationResult::Done)
     }
 
-    fn add(&mut self, node: usize) -> Option<Verdict> {
+    fn add(&mut self, node: usize) -> Option<OperationResult> {
         let body = self.newcomer(node);
         // The request is rejected while the new node is unreachable.
-        while !matches!(self.ask("POST /v1/cluster/members", Some(&body)), AdminOutcome::Done(_)) {
+        while !matches!(self.ask("POST /v1/cluster/members", Some(&body)), AdminReply::Done(_)) {
             self.pause()?;
         }
-        Some(Verdict::Done)
+        Some(OperationResult::Done)
     }
 
-    fn replace(&mut self, old: usize, new: usize) -> Option<Verdict> {
+    fn replace(&mut self, old: usize, new: usize) -> Option<OperationResult> {
         let (gone, name, body) = (self.name(old), self.name(new), self.newcomer(new));
         let line = format!("POST /v1/cluster/members/{gone}/replace");
         let mut refused = 0;
@@ -228,16 +228,16 @@ impl OperatorThread {
             // old one.
             let line = if refused < REFUSALS { &line } else { "POST /v1/cluster/members" };
             match self.ask(line, Some(&body)) {
-                AdminOutcome::Done(_) => break,
-                AdminOutcome::Refused(why) if why.contains(NO_VOTE) => refused += 1,
+                AdminReply::Done(_) => break,
+                AdminReply::Refused(why) if why.contains(NO_VOTE) => refused += 1,
                 // An earlier attempt with an unknown outcome has already replaced the old member.
-                AdminOutcome::Refused(why)
+                AdminReply::Refused(why)
                     if why.contains(NO_MEMBER)
                         && self.members().is_some_and(|members| members.contains_key(&name)) =>
                 {
                     break;
                 }
-                AdminOutcome::Refused(_) | AdminOutcome::NotApplied | AdminOutcome::Unknown => {}
+                AdminReply::Refused(_) | AdminReply::NotApplied | AdminReply::Unknown => {}
             }
             self.pause()?;
         }
@@ -245,8 +245,8 @@ impl OperatorThread {
             let members = self.members().unwrap_or_default();
             if let Some(row) = members.get(&name).filter(|row| !row.replaces) {
                 match (members.contains_key(&gone), row.votes || refused == REFUSALS) {
-                    (false, true) => return Some(Verdict::Done),
-                    (true, true) => return Some(Verdict::Beside),
+                    (false, true) => return Some(OperationResult::Done),
+                    (true, true) => return Some(OperationResult::Beside),
                     (_, false) => {}
                 }
             }
@@ -254,41 +254,45 @@ impl OperatorThread {
         }
     }
 
-    fn remove(&mut self, node: usize) -> Option<Verdict> {
+    fn remove(&mut self, node: usize) -> Option<OperationResult> {
         let line = format!("DELETE /v1/cluster/members/{}", self.name(node));
         // After an unknown outcome, a rejection says nothing about the earlier attempt. Repeated
         // replies that the member does not exist confirm its removal.
         let (mut in_doubt, mut refused, mut absent) = (false, 0, 0);
         while absent < REFUSALS {
             match self.ask(&line, None) {
-                AdminOutcome::Done(_) => return Some(Verdict::Done),
-                AdminOutcome::Unknown => (in_doubt, absent) = (true, 0),
-                AdminOutcome::Refused(why) if in_doubt && why.contains(NO_MEMBER) => absent += 1,
-                AdminOutcome::Refused(_) if in_doubt => absent = 0,
-                AdminOutcome::Refused(_) => refused += 1,
-                AdminOutcome::NotApplied => {}
+                AdminReply::Done(_) => return Some(OperationResult::Done),
+                AdminReply::Unknown => (in_doubt, absent) = (true, 0),
+                AdminReply::Refused(why) if in_doubt && why.contains(NO_MEMBER) => absent += 1,
+                AdminReply::Refused(_) if in_doubt => absent = 0,
+                AdminReply::Refused(_) => refused += 1,
+                AdminReply::NotApplied => {}
             }
             if refused == REFUSALS {
-                return Some(Verdict::Refused);
+                return Some(OperationResult::Refused);
             }
             self.pause()?;
         }
-        Some(Verdict::Done)
+        Some(OperationResult::Done)
     }
 
-    fn set_vote(&mut self, node: usize, action: &str) -> Option<Verdict> {
+    fn set_vote(&mut self, node: usize, action: &str) -> Option<OperationResult> {
         let line = format!("POST /v1/cluster/members/{}/{action}", self.name(node));
         let (mut in_doubt, mut refused) = (false, 0);
         loop {
             match self.ask(&line, None) {
-                AdminOutcome::Done(_) if in_doubt => return Some(Verdict::InDoubt),
-                AdminOutcome::Done(_) => return Some(Verdict::Done),
-                AdminOutcome::Unknown => in_doubt = true,
-                AdminOutcome::Refused(_) => refused += 1,
-                AdminOutcome::NotApplied => {}
+                AdminReply::Done(_) if in_doubt => return Some(OperationResult::InDoubt),
+                AdminReply::Done(_) => return Some(OperationResult::Done),
+                AdminReply::Unknown => in_doubt = true,
+                AdminReply::Refused(_) => refused += 1,
+                AdminReply::NotApplied => {}
             }
             if refused == REFUSALS {
-                return Some(if in_doubt { Verdict::InDoubt } else { Verdict::Refused });
+                return Some(if in_doubt {
+                    OperationResult::InDoubt
+                } else {
+                    OperationResult::Refused
+                });
             }
             self.pause()?;
         }
@@ -296,7 +300,7 @@ impl OperatorThread {
 
     /// Returns the members by name, as a current or former leader reports them.
     fn members(&mut self) -> Option<BTreeMap<String, MemberRow>> {
-        let AdminOutcome::Done(view) = self.ask("GET /v1/cluster/members", None) else {
+        let AdminReply::Done(view) = self.ask("GET /v1/cluster/members", None) else {
             return None;
         };
         let mut desk = self.desk.lock().unwrap();
@@ -313,10 +317,10 @@ impl OperatorThread {
         Some(members)
     }
 
-    fn ask(&mut self, line: &str, body: Option<&Value>) -> AdminOutcome {
+    fn ask(&mut self, line: &str, body: Option<&Value>) -> AdminReply {
         let through = self.desk.lock().unwrap().through.clone();
         if through.is_empty() {
-            return AdminOutcome::NotApplied;
+            return AdminReply::NotApplied;
         }
         let addr = &through[self.random.below(through.len())];
         let body = body.map(Value::to_string).unwrap_or_default();
@@ -328,22 +332,22 @@ impl OperatorThread {
         };
         let answer = match answer {
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                return AdminOutcome::NotApplied;
+                return AdminReply::NotApplied;
             }
             // The member may have received the request.
-            Err(_) => return AdminOutcome::Unknown,
+            Err(_) => return AdminReply::Unknown,
             Ok(answer) => answer,
         };
         let said = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
         match answer.status {
-            200 | 204 => AdminOutcome::Done(said),
-            409 => AdminOutcome::Refused(answer.text()),
-            503 if said["outcome"] == "not-applied" => AdminOutcome::NotApplied,
-            503 if said["outcome"] == "unknown" => AdminOutcome::Unknown,
+            200 | 204 => AdminReply::Done(said),
+            409 => AdminReply::Refused(answer.text()),
+            503 if said["outcome"] == "not-applied" => AdminReply::NotApplied,
+            503 if said["outcome"] == "unknown" => AdminReply::Unknown,
             _ => {
                 let surprise = desk.last.clone();
                 desk.surprises.push(surprise);
-                AdminOutcome::Unknown
+                AdminReply::Unknown
             }
         }
     }

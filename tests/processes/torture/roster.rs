@@ -1,7 +1,7 @@
 //! Tracks the expected members and voters during a torture test, based only on the responses that
 //! the operators received.
 
-use super::operator::{Operation, Verdict};
+use super::operator::{Operation, OperationResult};
 use crate::cluster::Status;
 
 /// A node's membership state.
@@ -155,8 +155,8 @@ impl ExpectedMembers {
     }
 
     /// Records the outcome of an operation.
-    pub(super) fn learn(&mut self, order: Operation, verdict: Verdict) {
-        let came_about = verdict == Verdict::Done;
+    pub(super) fn learn(&mut self, order: Operation, verdict: OperationResult) {
+        let came_about = verdict == OperationResult::Done;
         match order {
             Operation::Await(node) | Operation::Add(node) => {
                 self.0[node].part = MemberState::Member;
@@ -182,14 +182,14 @@ impl ExpectedMembers {
         }
     }
 
-    fn move_vote(&mut self, node: usize, verdict: Verdict, vote: VoterStatus) {
+    fn move_vote(&mut self, node: usize, verdict: OperationResult, vote: VoterStatus) {
         self.0[node].moving = false;
         let now = &mut self.0[node].vote;
         match verdict {
-            Verdict::InDoubt => *now = VoterStatus::InDoubt,
+            OperationResult::InDoubt => *now = VoterStatus::InDoubt,
             // An earlier operation with an unknown outcome may still take effect.
-            Verdict::Done if *now != VoterStatus::InDoubt => *now = vote,
-            Verdict::Done | Verdict::Refused | Verdict::Beside => {}
+            OperationResult::Done if *now != VoterStatus::InDoubt => *now = vote,
+            OperationResult::Done | OperationResult::Refused | OperationResult::Beside => {}
         }
     }
 
@@ -262,9 +262,9 @@ mod tests {
         assert_eq!(roster.check(&said(ALL)), Ok(()));
         roster.check(&said(&ALL[..2])).unwrap_err();
         roster.ordered(Operation::Remove(2));
-        roster.learn(Operation::Remove(2), Verdict::Refused);
+        roster.learn(Operation::Remove(2), OperationResult::Refused);
         assert_eq!(roster.check(&said(ALL)), Ok(()));
-        roster.learn(Operation::Remove(2), Verdict::Done);
+        roster.learn(Operation::Remove(2), OperationResult::Done);
         roster.check(&said(ALL)).unwrap_err();
         assert_eq!(roster.check(&said(&ALL[..2])), Ok(()));
     }
@@ -274,10 +274,10 @@ mod tests {
         let without = [ALL[0], ("n2", false), ALL[2]];
         let mut roster = of_three();
         roster.check(&said(&without)).unwrap_err();
-        roster.learn(Operation::Demote(1), Verdict::Done);
+        roster.learn(Operation::Demote(1), OperationResult::Done);
         roster.check(&said(ALL)).unwrap_err();
         assert_eq!(roster.check(&said(&without)), Ok(()));
-        for verdict in [Verdict::InDoubt, Verdict::Done] {
+        for verdict in [OperationResult::InDoubt, OperationResult::Done] {
             roster.learn(Operation::Promote(1), verdict);
             assert_eq!(roster.check(&said(ALL)), Ok(()));
             assert_eq!(roster.check(&said(&without)), Ok(()));
@@ -292,7 +292,7 @@ mod tests {
         assert!(roster.violations().is_empty());
         assert!(roster.was_told(1).is_some());
         // The removal turns out to have been rejected.
-        roster.learn(Operation::Remove(0), Verdict::Refused);
+        roster.learn(Operation::Remove(0), OperationResult::Refused);
         assert_eq!(roster.violations().len(), 2);
     }
 }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Instant;
 
 use super::report::Report;
-use super::steps::{CapturedOutput, Step, Work};
+use super::steps::{CapturedOutput, Step, StepAction};
 use super::suites::BACKGROUND;
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
@@ -16,23 +16,23 @@ pub(super) fn run(step: Step) -> Report {
     let start = Instant::now();
     let mut report = Report::new(step.name);
     match step.work {
-        Work::Skip(reason) => {
+        StepAction::Skip(reason) => {
             println!("skipped: {reason}");
             report.verdict = Verdict::Skipped;
         }
-        Work::Own(check) => add_outcome(&mut report, check()),
-        Work::Commands(lines) => {
+        StepAction::Own(check) => add_outcome(&mut report, check()),
+        StepAction::Commands(lines) => {
             for line in lines {
                 println!("$ {line}");
                 let outcome = line.run_watched(|output| report.read_line(output));
                 add_outcome(&mut report, outcome);
             }
         }
-        Work::Done(finished) => {
+        StepAction::Done(finished) => {
             println!("this step ran before the other steps");
             return report_of(step.name, &finished);
         }
-        Work::Started(thread) => match thread.join() {
+        StepAction::Started(thread) => match thread.join() {
             Ok(finished) => {
                 println!("{}this step ran in the background", finished.output);
                 return report_of(step.name, &finished);
@@ -64,10 +64,10 @@ fn report_of(step: &'static str, finished: &CapturedOutput) -> Report {
 pub(super) fn start_in_background(steps: &mut [Step]) {
     let turn = Arc::new(Mutex::new(()));
     for step in steps.iter_mut().filter(|step| BACKGROUND.contains(&step.name)) {
-        let Work::Commands(lines) = &step.work else { continue };
+        let StepAction::Commands(lines) = &step.work else { continue };
         let lines = lines.clone();
         let turn = Arc::clone(&turn);
-        step.work = Work::Started(thread::spawn(move || {
+        step.work = StepAction::Started(thread::spawn(move || {
             let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
             run_idly(&lines)
         }));
@@ -96,7 +96,7 @@ mod tests {
 
     fn scripts(name: &'static str, scripts: &[&str]) -> Step {
         let lines = scripts.iter().map(|script| CommandLine::of(&["sh", "-c", script]));
-        Step::new(name, Work::Commands(lines.collect()))
+        Step::new(name, StepAction::Commands(lines.collect()))
     }
 
     #[test]
@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn step_that_cannot_run_fails() {
-        let broken = Step::new("deny", Work::Own(|| Err("cargo-deny is not installed".into())));
+        let broken =
+            Step::new("deny", StepAction::Own(|| Err("cargo-deny is not installed".into())));
         assert_eq!(run(broken).counts(), (0, 1));
     }
 
@@ -118,7 +119,7 @@ mod tests {
         let time = Duration::from_secs(9);
         let output = "test result: ok. 7 passed; 0 failed; 0 ignored\n".to_owned();
         let finished = CapturedOutput { verdict: Verdict::Failed, time, output };
-        let report = run(Step::new("test", Work::Done(finished)));
+        let report = run(Step::new("test", StepAction::Done(finished)));
         assert_eq!((report.counts(), report.time), ((7, 1), time));
     }
 
@@ -127,7 +128,8 @@ mod tests {
         let script = "echo 'test a ... FAILED'; echo 'test result: no. 2 passed; 1 failed'; false";
         let mut steps = vec![scripts("deb", &["true"]), scripts(BACKGROUND[0], &[script])];
         start_in_background(&mut steps);
-        let [Work::Commands(_), Work::Started(_)] = [&steps[0].work, &steps[1].work] else {
+        let [StepAction::Commands(_), StepAction::Started(_)] = [&steps[0].work, &steps[1].work]
+        else {
             panic!("the wrong steps have started");
         };
         let report = run(steps.remove(1));

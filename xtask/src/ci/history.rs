@@ -106,10 +106,12 @@ fn checked_out() -> Result<String, Box<dyn Error>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ci::suite::{Run, check};
+    use crate::ci::suite::{SuiteAction, check};
 
-    const SUITES: [Suite; 2] =
-        [check("sim", Level::Gate, Run::Lines(&[])), check("deb", Level::Release, Run::Lines(&[]))];
+    const SUITES: [Suite; 2] = [
+        check("sim", Level::Gate, SuiteAction::Lines(&[])),
+        check("deb", Level::Release, SuiteAction::Lines(&[])),
+    ];
 
     fn history(commit: &str) -> History {
         History { commit: commit.to_owned(), steps: BTreeMap::new() }

@@ -8,12 +8,12 @@ use crate::outcome::{Outcome, Verdict};
 
 pub(super) struct Step {
     pub(super) name: &'static str,
-    pub(super) work: Work,
+    pub(super) work: StepAction,
     /// Whether the step runs programs of the optimized build.
     pub(super) needs_build: bool,
 }
 
-pub(super) enum Work {
+pub(super) enum StepAction {
     /// A check that is implemented in xtask.
     Own(fn() -> Outcome),
     /// Commands that all run, even if one fails.
@@ -35,7 +35,7 @@ pub(super) struct CapturedOutput {
 }
 
 impl Step {
-    pub(super) fn new(name: &'static str, work: Work) -> Self {
+    pub(super) fn new(name: &'static str, work: StepAction) -> Self {
         Self { name, work, needs_build: false }
     }
 }

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt;
 
 use super::requirements::Requirement;
-use super::steps::{Step, Work};
+use super::steps::{Step, StepAction};
 use crate::command::CommandLine;
 use crate::outcome::Outcome;
 use crate::{optimized, placeholders, variables};
@@ -34,7 +34,7 @@ impl fmt::Display for Level {
 type Commands = Result<Vec<CommandLine>, Box<dyn Error>>;
 
 #[derive(Clone, Copy)]
-pub(super) enum Run {
+pub(super) enum SuiteAction {
     /// A check that is implemented in xtask.
     Own(fn() -> Outcome),
     /// Command lines without quotes. All lines run, even if one fails.
@@ -49,7 +49,7 @@ pub(super) enum Run {
 pub(super) struct Suite {
     pub(super) name: &'static str,
     pub(super) level: Level,
-    pub(super) run: Run,
+    pub(super) run: SuiteAction,
     /// Whether the suite runs programs of the optimized build.
     pub(super) needs_build: bool,
     requirements: &'static [Requirement],
@@ -57,12 +57,12 @@ pub(super) struct Suite {
 }
 
 /// A suite that does not use the optimized build.
-pub(super) const fn check(name: &'static str, level: Level, run: Run) -> Suite {
+pub(super) const fn check(name: &'static str, level: Level, run: SuiteAction) -> Suite {
     Suite { name, level, run, needs_build: false, requirements: &[], variable: None }
 }
 
 /// A suite that runs programs of the optimized build.
-pub(super) const fn test(name: &'static str, level: Level, run: Run) -> Suite {
+pub(super) const fn test(name: &'static str, level: Level, run: SuiteAction) -> Suite {
     Suite { needs_build: true, ..check(name, level, run) }
 }
 
@@ -83,20 +83,20 @@ impl Suite {
         Ok(Step { needs_build: self.needs_build, ..Step::new(self.name, self.work(seed)?) })
     }
 
-    fn work(&self, seed: Option<u32>) -> Result<Work, Box<dyn Error>> {
+    fn work(&self, seed: Option<u32>) -> Result<StepAction, Box<dyn Error>> {
         for requirement in self.requirements {
             if !requirement.is_met()? {
-                return Ok(Work::Skip(requirement.advice));
+                return Ok(StepAction::Skip(requirement.advice));
             }
         }
         let lines = match self.run {
-            Run::Own(check) => return Ok(Work::Own(check)),
-            Run::Lines(lines) => expand(lines)?,
-            Run::OptimizedTest(options) => vec![optimized::test(options)],
-            Run::Computed(commands) => commands(seed.unwrap_or(0))?,
+            SuiteAction::Own(check) => return Ok(StepAction::Own(check)),
+            SuiteAction::Lines(lines) => expand(lines)?,
+            SuiteAction::OptimizedTest(options) => vec![optimized::test(options)],
+            SuiteAction::Computed(commands) => commands(seed.unwrap_or(0))?,
         };
         let lines = lines.into_iter().map(|line| self.with_variables(line, seed));
-        Ok(Work::Commands(lines.collect::<Result<_, _>>()?))
+        Ok(StepAction::Commands(lines.collect::<Result<_, _>>()?))
     }
 
     fn with_variables(
@@ -134,17 +134,20 @@ mod tests {
 
     #[test]
     fn suite_is_skipped_with_the_advice_of_a_missing_requirement() {
-        let suite = check("a", Level::Gate, Run::Lines(&["true"]));
+        let suite = check("a", Level::Gate, SuiteAction::Lines(&["true"]));
         let work = |suite: Suite| suite.step(None).unwrap().work;
-        assert!(matches!(work(suite.requires(&[PRESENT])), Work::Commands(_)));
-        assert!(matches!(work(suite.requires(&[PRESENT, ABSENT])), Work::Skip("install false")));
+        assert!(matches!(work(suite.requires(&[PRESENT])), StepAction::Commands(_)));
+        assert!(matches!(
+            work(suite.requires(&[PRESENT, ABSENT])),
+            StepAction::Skip("install false")
+        ));
     }
 
     #[test]
     fn commands_get_the_binary_the_seed_and_the_variable_of_their_row() {
-        let run = Run::Lines(&["printenv QUORATE_TEST_BINARY QUORATE_TEST_SEED OWN"]);
+        let run = SuiteAction::Lines(&["printenv QUORATE_TEST_BINARY QUORATE_TEST_SEED OWN"]);
         let suite = test("a", Level::Full, run).variable("OWN", "BINARY");
-        let Work::Commands(lines) = suite.step(Some(7)).unwrap().work else {
+        let StepAction::Commands(lines) = suite.step(Some(7)).unwrap().work else {
             panic!("the suite has no commands");
         };
         let binary = optimized::program("quorate").unwrap();

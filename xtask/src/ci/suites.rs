@@ -5,7 +5,7 @@
 
 use super::requirements as needs;
 use super::suite::Level::{Full, Gate, Release};
-use super::suite::Run::{Computed, Lines, OptimizedTest, Own};
+use super::suite::SuiteAction::{Computed, Lines, OptimizedTest, Own};
 use super::suite::{Suite, check, test};
 use super::test_list::{self, TestList};
 use crate::command::CommandLine;

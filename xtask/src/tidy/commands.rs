@@ -11,7 +11,7 @@ const CONSTRUCTORS: [&str; 2] = ["Spec::new(", "Spec::data("];
 /// The file of internal commands, which only our own front-ends can send.
 const INTERNAL: &str = "crates/api/src/command/internal.rs";
 
-struct Row<'a> {
+struct CommandRow<'a> {
     name: &'a str,
     path: &'a str,
     line: usize,
@@ -23,7 +23,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
         return vec![Finding::new(TABLE, 0, "no commands found: update xtask's `commands` rule")];
     }
     let mut findings = Vec::new();
-    for Row { name, path, line } in rows {
+    for CommandRow { name, path, line } in rows {
         if !scripts.iter().any(|script| has_word(script, name)) {
             findings.push(Finding::new(path, line, format!("{name} is in no test script")));
         }
@@ -31,7 +31,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn rows(tree: &Tree) -> Vec<Row<'_>> {
+fn rows(tree: &Tree) -> Vec<CommandRow<'_>> {
     let files =
         tree.texts_with(&["rs"]).filter(|(path, _)| path.starts_with(TABLE) && *path != INTERNAL);
     let mut rows = Vec::new();
@@ -45,7 +45,7 @@ fn rows(tree: &Tree) -> Vec<Row<'_>> {
                 && id.contains("Id::")
                 && let Some(name) = name.strip_prefix('"').and_then(|it| it.strip_suffix('"'))
             {
-                rows.push(Row { name, path, line: before.matches('\n').count() + 1 });
+                rows.push(CommandRow { name, path, line: before.matches('\n').count() + 1 });
             }
         }
     }

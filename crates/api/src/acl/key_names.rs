@@ -103,7 +103,7 @@ fn suffix_of<'a>(channel: &'a [u8], family: &[u8]) -> Option<&'a [u8]> {
 mod tests {
     use super::*;
     use crate::acl::{AclVersion, User};
-    use crate::encoded::{ListEncoder, Shape};
+    use crate::encoded::{ListEncoder, ReplyShape};
 
     #[test]
     fn names_are_removed_from_encoded_lists_too() {
@@ -115,7 +115,8 @@ mod tests {
         let mut encoder = ListEncoder::default();
         encoder.bulk(b"own:1");
         encoder.bulk(b"secret");
-        let (all, own) = (encoder.finish(Shape::Array), Reply::Array(vec![Reply::bulk(b"own:1")]));
+        let (all, own) =
+            (encoder.finish(ReplyShape::Array), Reply::Array(vec![Reply::bulk(b"own:1")]));
         assert_eq!(keys.filter(CommandId::Keys, all.clone()), own);
         let page = |names| Reply::Array(vec![Reply::bulk(b"0"), names]);
         assert_eq!(keys.filter(CommandId::Scan, page(all)), page(own));

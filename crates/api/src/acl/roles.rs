@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::User;
-use crate::versioned::{KeyRange, Ranges};
+use crate::versioned::{KeyRange, RangeSet};
 use crate::{Args, CommandId, Spec};
 
 /// The name of the built-in role that grants access to all versioned keys. A user of the same name
@@ -41,8 +41,8 @@ pub struct Permission {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Role {
     permissions: Vec<Permission>,
-    pub(super) readable: Ranges,
-    pub(super) writable: Ranges,
+    pub(super) readable: RangeSet,
+    pub(super) writable: RangeSet,
 }
 
 impl Role {

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 
 use crate::command::{self, Family};
 use crate::versioned::parse::{self, KeyRestriction, Lease, PermittedKeys};
-use crate::versioned::{Footprint, KeyRange, Ranges, UsedRange};
+use crate::versioned::{AccessSet, KeyRange, RangeAccess, RangeSet};
 use crate::{Args, CommandId as Id, OwnedArgs, OwnedCall, Spec, glob};
 
 use super::denied::Denied;
@@ -45,7 +45,7 @@ struct AllowedKeys<'a> {
     selector: Option<&'a Selector>,
     /// The union of all readable ranges, and that of all writable ones. They are built on demand,
     /// because one pattern or role covers most commands.
-    merged: [OnceCell<Ranges>; 2],
+    merged: [OnceCell<RangeSet>; 2],
 }
 
 impl AllowedKeys<'_> {
@@ -55,10 +55,10 @@ impl AllowedKeys<'_> {
             Id::VkvImport | Id::VkvCompact => self.covers(&KeyRange::all(), WRITE),
             Id::VkvLease => parse::lease(args).ok().is_none_or(|lease| self.allows(lease)),
             id => {
-                let has = |UsedRange { range, reads, writes }: &UsedRange| {
+                let has = |RangeAccess { range, reads, writes }: &RangeAccess| {
                     (!reads || self.covers(range, READ)) && (!writes || self.covers(range, WRITE))
                 };
-                let denied = Footprint::of(id, args).ranges.into_iter().find(|it| !has(it))?;
+                let denied = AccessSet::of(id, args).ranges.into_iter().find(|it| !has(it))?;
                 let at = args.iter_from(0).position(|arg| arg == denied.range.key);
                 return Some(Denied::Key(at.unwrap_or(1)));
             }
@@ -81,7 +81,7 @@ impl AllowedKeys<'_> {
     /// True if the user may renew any lease: it has a pattern for writing, or the writable ranges
     /// of its roles would not fit in a renewal.
     fn renews_every_lease(&self) -> bool {
-        let mut ranges = self.of_roles(WRITE).flat_map(Ranges::iter);
+        let mut ranges = self.of_roles(WRITE).flat_map(RangeSet::iter);
         let add = |bytes: usize, range: KeyRange| {
             let bytes = bytes + "RANGE".len() + range.key.len() + range.range_end.len();
             (bytes <= RENEWAL_BYTES_MAX).then_some(bytes)
@@ -93,8 +93,8 @@ impl AllowedKeys<'_> {
         self.selector.into_iter().flat_map(move |selector| selector.patterns(access))
     }
 
-    fn of_roles(&self, access: Access) -> impl Iterator<Item = &Ranges> {
-        let ranges: fn(&Role) -> &Ranges =
+    fn of_roles(&self, access: Access) -> impl Iterator<Item = &RangeSet> {
+        let ranges: fn(&Role) -> &RangeSet =
             if access.writes { |role| &role.writable } else { |role| &role.readable };
         self.user.held_roles().map(ranges)
     }
@@ -112,7 +112,7 @@ impl AllowedKeys<'_> {
         let merge = || {
             let prefixes = self.patterns(access).filter_map(glob::covered_prefix);
             let prefixes = prefixes.map(|prefix| KeyRange::prefix(prefix.into_owned()));
-            prefixes.chain(self.of_roles(access).flat_map(Ranges::iter)).collect()
+            prefixes.chain(self.of_roles(access).flat_map(RangeSet::iter)).collect()
         };
         !range.is_single()
             && if access.writes { writable } else { readable }.get_or_init(merge).covers(range)
@@ -164,7 +164,7 @@ impl User {
         let Some((access, None)) = parse::lease(args).ok().and_then(keys_of_lease) else { return };
         let reach = self.reaches(spec, args).next().filter(|_| self.check(spec, args).is_err());
         let Some(reach) = reach else { return };
-        let ranges = Vec::from_iter(reach.of_roles(access).flat_map(Ranges::iter));
+        let ranges = Vec::from_iter(reach.of_roles(access).flat_map(RangeSet::iter));
         let ranges = ranges.iter().flat_map(|it| [b"RANGE".as_slice(), &it.key, &it.range_end]);
         let words = args.iter_from(0).chain(ranges).chain([b"WITHIN".as_slice()]);
         call.args = OwnedArgs::new(words.chain(reach.patterns(access)));

@@ -326,32 +326,32 @@ pub struct BackupStatus {
 /// it is compared with the timestamp of the last applied entry. That timestamp does not advance
 /// while no entries are applied, so the member's monotonic clock is also used.
 #[derive(Debug, Default)]
-pub struct Age(Cell<Option<FirstSeen>>);
+pub struct BackupAge(Cell<Option<BackupSeenAt>>);
 
 /// The moment at which a member first saw a backup in the history.
 #[derive(Clone, Copy, Debug)]
-struct FirstSeen {
+struct BackupSeenAt {
     backup_ms: u64,
     age_ms: u64,
     uptime_ms: u64,
 }
 
-impl Age {
+impl BackupAge {
     /// Returns the age of the last successful backup, or `uptime_ms` if there is no backup.
     /// `timestamp_ms` is the timestamp of the member's last applied entry.
     pub fn in_ms(&self, history: &History, timestamp_ms: u64, uptime_ms: u64) -> u64 {
         let Some(last) = &history.last else { return uptime_ms };
         let age_ms = timestamp_ms.saturating_sub(last.at_ms);
         let first = self.0.get().filter(|first| first.backup_ms == last.at_ms);
-        let first = first.unwrap_or(FirstSeen { backup_ms: last.at_ms, age_ms, uptime_ms });
+        let first = first.unwrap_or(BackupSeenAt { backup_ms: last.at_ms, age_ms, uptime_ms });
         self.0.set(Some(first));
         age_ms.max(first.age_ms.saturating_add(uptime_ms.saturating_sub(first.uptime_ms)))
     }
 }
 
 impl BackupStatus {
-    /// Creates the status. `age_ms` is the [`Age`] of the last successful backup, which determines
-    /// whether a backup is overdue.
+    /// Creates the status. `age_ms` is the [`BackupAge`] of the last successful backup, which
+    /// determines whether a backup is overdue.
     pub fn new(schedule: Schedule, (version, history): (u64, History), age_ms: u64) -> Self {
         let every_ms = schedule.every_ms();
         let is_overdue = age_ms > every_ms.saturating_add(every_ms.max(GRACE_MS_MIN));
@@ -443,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_backup_ages_by_log_timestamps_and_also_while_the_log_is_idle() {
-        let (age, mut history) = (Age::default(), full("x"));
+        let (age, mut history) = (BackupAge::default(), full("x"));
         assert_eq!(age.in_ms(&History::default(), 999_999, 70), 70);
         assert_eq!(age.in_ms(&history, 103, 5000), 100);
         assert_eq!(age.in_ms(&history, 103, 6000), 1100);

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::Pool;
-use super::state::Ticket;
+use super::state::QueuePosition;
 use crate::Error;
 use crate::acl::DEFAULT_USER;
 use crate::limits::UNREAD_BYTES_FREE;
@@ -79,7 +79,7 @@ pub enum FreedBy {
 
 /// The part of an account that the pool reads.
 #[derive(Debug, Default)]
-pub(super) struct Balance {
+pub(super) struct AccountUsage {
     /// The account's key in the pool, assigned when the account is first counted.
     pub(super) id: AtomicU64,
     /// The sum of all charges.
@@ -96,16 +96,16 @@ pub(super) struct Balance {
     pub(super) consumer: Option<Consumer>,
     /// A client was refused or disconnected for lack of memory since the node last checked.
     pub(super) has_refused: AtomicBool,
-    owner: Mutex<Owner>,
+    owner: Mutex<AccountOwner>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Owner {
+pub(super) struct AccountOwner {
     pub(super) user: Bytes,
     pub(super) waker: Option<Waker>,
 }
 
-impl Balance {
+impl AccountUsage {
     pub(super) fn internal(consumer: Option<Consumer>) -> Self {
         Self { is_internal: true, consumer, ..Self::default() }
     }
@@ -114,7 +114,7 @@ impl Balance {
         self.awaited.load(Relaxed) == awaited as u8
     }
 
-    pub(super) fn owner(&self) -> MutexGuard<'_, Owner> {
+    pub(super) fn owner(&self) -> MutexGuard<'_, AccountOwner> {
         self.owner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -123,7 +123,7 @@ impl Balance {
 #[derive(Clone, Debug)]
 pub struct Account {
     pool: Pool,
-    balance: Arc<Balance>,
+    balance: Arc<AccountUsage>,
 }
 
 /// Creates an account in a pool of its own.
@@ -137,14 +137,14 @@ impl Pool {
     /// Opens an account for a connection of the user `default`. The connection must watch
     /// [`Account::poll_evicted`].
     pub fn account(&self) -> Account {
-        self.open(Balance::default(), Bytes::from_static(DEFAULT_USER))
+        self.open(AccountUsage::default(), Bytes::from_static(DEFAULT_USER))
     }
 
     /// Opens an account for replies that the connections of `user` have not collected yet. The name
     /// is empty if the replies belong to many users.
     pub fn internal_account(&self, user: Bytes) -> Account {
         let awaited = AtomicU8::new(FreedBy::Reading as u8);
-        self.open(Balance { awaited, ..Balance::internal(None) }, user)
+        self.open(AccountUsage { awaited, ..AccountUsage::internal(None) }, user)
     }
 
     /// Returns the node's account for `consumer`.
@@ -153,9 +153,9 @@ impl Pool {
         Account { pool: self.clone(), balance: Arc::clone(balance) }
     }
 
-    fn open(&self, balance: Balance, user: Bytes) -> Account {
-        let owner = Mutex::new(Owner { user, waker: None });
-        Account { pool: self.clone(), balance: Arc::new(Balance { owner, ..balance }) }
+    fn open(&self, balance: AccountUsage, user: Bytes) -> Account {
+        let owner = Mutex::new(AccountOwner { user, waker: None });
+        Account { pool: self.clone(), balance: Arc::new(AccountUsage { owner, ..balance }) }
     }
 }
 
@@ -286,9 +286,9 @@ pub struct Charge {
     account: Account,
     bytes: usize,
     /// The charge's position in the queue for memory, and the number of bytes that it asked for.
-    waiting: Option<(Ticket, usize)>,
+    waiting: Option<(QueuePosition, usize)>,
     /// Set if this charge has been allowed to overdraw the pool.
-    overdraft: Option<Ticket>,
+    overdraft: Option<QueuePosition>,
 }
 
 /// Creates an empty charge in a pool of its own.

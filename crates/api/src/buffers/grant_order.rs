@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::state::Ticket;
+use super::state::QueuePosition;
 
 /// The number of reviews after a client's departure during which the newest requests get grants.
 /// These reviews take one second.
@@ -16,7 +16,7 @@ const STORM_REVIEWS: u32 = 10;
 const STALE_REQUESTS_MAX: u32 = 15;
 
 #[derive(Debug, Default)]
-pub(super) struct GrantOrder {
+pub(super) struct GrantScheduler {
     storm_reviews_left: u32,
     /// The grants to the oldest request since the last grant to the newest request.
     oldest_grants: u32,
@@ -25,19 +25,19 @@ pub(super) struct GrantOrder {
     stale_requests: u32,
 }
 
-impl GrantOrder {
+impl GrantScheduler {
     fn is_newest_next(&self) -> bool {
         self.storm_reviews_left > 0 && self.oldest_grants > self.stale_requests
     }
 
     pub(super) fn next<'a, T>(
         &self,
-        queue: &'a BTreeMap<Ticket, T>,
-    ) -> Option<(&'a Ticket, &'a T)> {
+        queue: &'a BTreeMap<QueuePosition, T>,
+    ) -> Option<(&'a QueuePosition, &'a T)> {
         if self.is_newest_next() { queue.last_key_value() } else { queue.first_key_value() }
     }
 
-    /// Records a grant to the request that [`GrantOrder::next`] has returned.
+    /// Records a grant to the request that [`GrantScheduler::next`] has returned.
     pub(super) fn on_grant(&mut self) {
         if self.is_newest_next() {
             self.oldest_grants = 0;
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     /// Returns the first `count` of 100 requests that get memory. Those below `left` are stale.
-    fn grants(order: &mut GrantOrder, count: usize, left: Ticket) -> Vec<Ticket> {
+    fn grants(order: &mut GrantScheduler, count: usize, left: QueuePosition) -> Vec<QueuePosition> {
         let mut queue = BTreeMap::from_iter((0..100).map(|ticket| (ticket, ())));
         let grant = |_| {
             let ticket = *order.next(&queue).unwrap().0;
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_newest_request_gets_every_other_grant_for_a_second_after_a_departure() {
-        let mut order = GrantOrder::default();
+        let mut order = GrantScheduler::default();
         order.on_departure();
         assert_eq!(grants(&mut order, 4, 0), [0, 99, 1, 98]);
         (0..STORM_REVIEWS).for_each(|_| order.on_review(true));
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn stale_requests_are_cleared_first_but_do_not_starve_the_newest_request() {
-        let mut order = GrantOrder::default();
+        let mut order = GrantScheduler::default();
         order.on_departure();
         assert_eq!(grants(&mut order, 5, 3), [0, 1, 2, 3, 99]);
         assert_eq!(grants(&mut order, 17, 50)[15..], [15, 99]);

@@ -7,8 +7,8 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::account::{Balance, Consumer, FreedBy};
-use super::grant_order::GrantOrder;
+use super::account::{AccountUsage, Consumer, FreedBy};
+use super::grant_order::GrantScheduler;
 use super::{OutputLimits, QUEUE_DIVISOR};
 use crate::limits::UNREAD_BYTES_FREE;
 
@@ -27,24 +27,24 @@ const WAITING_STALL_REVIEWS: u32 = 10 * STALL_REVIEWS;
 const PROGRESS_BYTES_MIN: usize = 16 * 1024;
 
 /// A position in the queue for memory.
-pub(super) type Ticket = u64;
+pub(super) type QueuePosition = u64;
 
 /// An account that is above its free allowance, or waits for memory.
 #[derive(Debug)]
-struct Entry {
-    balance: Arc<Balance>,
+struct AccountEntry {
+    balance: Arc<AccountUsage>,
     user: Bytes,
     counted: usize,
     /// The part of `counted` that the pool covers. The rest is debt.
     covered: usize,
     /// The number of the account's charges that wait for memory.
     waiting: usize,
-    /// The value of [`Balance::transferred`] when the client last made progress.
+    /// The value of [`AccountUsage::transferred`] when the client last made progress.
     transferred: usize,
     reviews_without_progress: u32,
 }
 
-impl Entry {
+impl AccountEntry {
     fn debt(&self) -> usize {
         self.counted - self.covered
     }
@@ -60,15 +60,15 @@ impl Entry {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct UserTotal {
+struct UserUsage {
     accounts: usize,
     bytes: usize,
     covered: usize,
 }
 
 #[derive(Debug)]
-struct Request {
-    balance: Arc<Balance>,
+struct MemoryRequest {
+    balance: Arc<AccountUsage>,
     more: usize,
     waker: Waker,
 }
@@ -82,12 +82,12 @@ pub(super) struct State {
     pub(super) used: usize,
     /// The part of `used` that is not debt.
     covered: usize,
-    entries: BTreeMap<u64, Entry>,
-    users: BTreeMap<Bytes, UserTotal>,
-    queue: BTreeMap<Ticket, Request>,
-    pub(super) order: GrantOrder,
+    entries: BTreeMap<u64, AccountEntry>,
+    users: BTreeMap<Bytes, UserUsage>,
+    queue: BTreeMap<QueuePosition, MemoryRequest>,
+    pub(super) order: GrantScheduler,
     /// The ticket and the account ID of the charge that overdraws the pool.
-    overdraft: Option<(Ticket, u64)>,
+    overdraft: Option<(QueuePosition, u64)>,
     /// The source of account IDs and tickets.
     last_number: u64,
     /// A read was postponed or rejected since the last review.
@@ -112,7 +112,7 @@ impl State {
 
     /// Returns the size of an account, without the unread messages that only a raised
     /// `client-output-buffer-limit` permits. Those would otherwise fill the pool for all clients.
-    fn bytes_in_pool(&self, balance: &Balance) -> usize {
+    fn bytes_in_pool(&self, balance: &AccountUsage) -> usize {
         let bytes = balance.bytes.load(Relaxed);
         if balance.consumer != Some(Consumer::UnreadMessages) {
             return bytes;
@@ -126,17 +126,21 @@ impl State {
     }
 
     /// Updates the totals after the size or the user of an account has changed.
-    pub(super) fn recount(&mut self, balance: &Arc<Balance>) {
+    pub(super) fn recount(&mut self, balance: &Arc<AccountUsage>) {
         self.update_entry(balance, |_| {});
     }
 
-    fn update_entry(&mut self, balance: &Arc<Balance>, change: impl FnOnce(&mut Entry)) {
+    fn update_entry(
+        &mut self,
+        balance: &Arc<AccountUsage>,
+        change: impl FnOnce(&mut AccountEntry),
+    ) {
         if balance.id.load(Relaxed) == 0 {
             self.last_number += 1;
             balance.id.store(self.last_number, Relaxed);
         }
         let id = balance.id.load(Relaxed);
-        let mut entry = self.remove_entry(id).unwrap_or_else(|| Entry {
+        let mut entry = self.remove_entry(id).unwrap_or_else(|| AccountEntry {
             balance: Arc::clone(balance),
             user: Bytes::new(),
             counted: 0,
@@ -166,7 +170,7 @@ impl State {
         self.entries.insert(id, entry);
     }
 
-    fn remove_entry(&mut self, id: u64) -> Option<Entry> {
+    fn remove_entry(&mut self, id: u64) -> Option<AccountEntry> {
         let entry = self.entries.remove(&id)?;
         self.used -= entry.counted;
         self.covered -= entry.covered;
@@ -193,14 +197,14 @@ impl State {
     }
 
     /// Returns whether the pool would cover an account that grows by `more` bytes.
-    fn fits(&self, balance: &Balance, more: usize) -> bool {
+    fn fits(&self, balance: &AccountUsage, more: usize) -> bool {
         let size = self.bytes_in_pool(balance) + more;
         self.can_cover(&balance.owner().user, size, balance.covered.load(Relaxed))
     }
 
     /// Returns the debt of the account that holds the overdraft.
     fn overdrawn(&self) -> usize {
-        self.overdraft.and_then(|(_, id)| self.entries.get(&id)).map_or(0, Entry::debt)
+        self.overdraft.and_then(|(_, id)| self.entries.get(&id)).map_or(0, AccountEntry::debt)
     }
 
     /// Returns the usage without the overdraft. A read must not wait for the overdraft, whose
@@ -211,16 +215,21 @@ impl State {
 
     /// Returns whether the pool is over its limit, and notes that a read is waiting if so. The debt
     /// of the node's `consumers` does not count, because no eviction would end that wait.
-    pub(super) fn postpone_read(&mut self, consumers: &[Arc<Balance>]) -> bool {
+    pub(super) fn postpone_read(&mut self, consumers: &[Arc<AccountUsage>]) -> bool {
         let entries = consumers.iter().filter_map(|it| self.entries.get(&it.id.load(Relaxed)));
-        let unevictable: usize = entries.map(Entry::debt).sum();
+        let unevictable: usize = entries.map(AccountEntry::debt).sum();
         let is_over_limit = self.load().saturating_sub(unevictable) > self.limit;
         self.has_denied_read |= is_over_limit;
         is_over_limit
     }
 
     /// Returns whether a reply of `bytes` would be covered, or the load is at most `load_max`.
-    pub(super) fn admit_reply(&mut self, balance: &Balance, bytes: usize, load_max: usize) -> bool {
+    pub(super) fn admit_reply(
+        &mut self,
+        balance: &AccountUsage,
+        bytes: usize,
+        load_max: usize,
+    ) -> bool {
         let is_admitted = self.load() <= load_max || self.fits(balance, bytes);
         self.has_denied_read |= !is_admitted;
         is_admitted
@@ -229,22 +238,22 @@ impl State {
     /// Adds `more` bytes to an account, or queues the request and returns its ticket.
     pub(super) fn request(
         &mut self,
-        balance: &Arc<Balance>,
+        balance: &Arc<AccountUsage>,
         more: usize,
         waker: &Waker,
-    ) -> Option<Ticket> {
+    ) -> Option<QueuePosition> {
         self.update_entry(balance, |entry| entry.waiting += 1);
         if self.fits(balance, more) {
             self.fulfil(balance, more);
             return None;
         }
         self.last_number += 1;
-        let request = Request { balance: Arc::clone(balance), more, waker: waker.clone() };
+        let request = MemoryRequest { balance: Arc::clone(balance), more, waker: waker.clone() };
         self.queue.insert(self.last_number, request);
         Some(self.last_number)
     }
 
-    fn fulfil(&mut self, balance: &Arc<Balance>, more: usize) {
+    fn fulfil(&mut self, balance: &Arc<AccountUsage>, more: usize) {
         balance.bytes.fetch_add(more, Relaxed);
         self.update_entry(balance, |entry| {
             entry.waiting -= 1;
@@ -275,14 +284,14 @@ impl State {
         }
     }
 
-    fn dequeue(&mut self, ticket: Ticket) {
+    fn dequeue(&mut self, ticket: QueuePosition) {
         let request = self.queue.remove(&ticket).expect("the ticket was just found in the queue");
         self.fulfil(&request.balance, request.more);
         self.wakers.push(request.waker);
     }
 
     /// Returns `None` while a request is queued, and then whether the request overdraws the pool.
-    pub(super) fn claim(&mut self, ticket: Ticket, waker: &Waker) -> Option<bool> {
+    pub(super) fn claim(&mut self, ticket: QueuePosition, waker: &Waker) -> Option<bool> {
         if let Some(request) = self.queue.get_mut(&ticket) {
             request.waker.clone_from(waker);
             return None;
@@ -291,7 +300,12 @@ impl State {
     }
 
     /// Withdraws a request for `more` bytes, which may have been fulfilled but not claimed.
-    pub(super) fn cancel(&mut self, ticket: Ticket, balance: &Arc<Balance>, more: usize) {
+    pub(super) fn cancel(
+        &mut self,
+        ticket: QueuePosition,
+        balance: &Arc<AccountUsage>,
+        more: usize,
+    ) {
         if self.queue.remove(&ticket).is_some() {
             return self.fulfil(balance, 0);
         }
@@ -301,7 +315,7 @@ impl State {
     }
 
     /// Ends the overdraft of a charge that has shrunk to `bytes`, unless the charge still needs it.
-    pub(super) fn end_overdraft(&mut self, ticket: Ticket, bytes: usize) -> bool {
+    pub(super) fn end_overdraft(&mut self, ticket: QueuePosition, bytes: usize) -> bool {
         let is_repaid = bytes <= UNREAD_BYTES_FREE || self.overdrawn() == 0;
         self.overdraft.take_if(|(holder, _)| is_repaid && *holder == ticket).is_some()
     }
@@ -340,7 +354,7 @@ impl State {
     fn evict(&mut self) {
         let is_needed = self.has_denied_read || !self.queue.is_empty() || self.load() > self.limit;
         let blocker = self.overdraft.filter(|_| !self.queue.is_empty()).map(|(_, holder)| holder);
-        let is_stalled = |(id, entry): &(&u64, &Entry)| {
+        let is_stalled = |(id, entry): &(&u64, &AccountEntry)| {
             if entry.waiting == 0 || blocker == Some(**id) {
                 return entry.has_stalled_for(entry.stall_reviews());
             }
@@ -354,7 +368,8 @@ impl State {
         // An eviction also frees an unknown part of the internal accounts, so those accounts
         // justify only one eviction per review.
         let mut internal = total - remaining;
-        let user_bytes = |entry: &Entry| self.users.get(&entry.user).map(|total| total.bytes);
+        let user_bytes =
+            |entry: &AccountEntry| self.users.get(&entry.user).map(|total| total.bytes);
         stalled.sort_by_key(|(_, entry)| (user_bytes(entry), entry.counted));
         for (id, entry) in stalled.into_iter().rev() {
             let is_excess = remaining + std::mem::take(&mut internal) > self.limit / 4;

@@ -35,7 +35,7 @@ pub(super) fn public_equivalent(call: &OwnedCall) -> Option<OwnedCall> {
 /// A blocking command that removes elements from a list or a sorted set, or that reads new stream
 /// entries for a consumer group.
 #[derive(Clone, Debug)]
-pub struct Pop {
+pub struct BlockingPop {
     db: u8,
     /// The command that undoes the pop.
     inverse: Id,
@@ -45,16 +45,16 @@ pub struct Pop {
 
 /// The elements that one blocking command has removed.
 #[derive(Debug)]
-pub struct Popped {
+pub struct PoppedElements {
     /// The pop. For a list or a sorted set, its `arguments` begin with the key.
-    pop: Pop,
+    pop: BlockingPop,
     /// The elements in the order of their removal, each with its score if it has one.
     elements: Vec<(Bytes, Option<f64>)>,
     /// For each stream that was read: its key, the first and last ID, and the number of entries.
     ranges: Vec<[Bytes; 4]>,
 }
 
-impl Pop {
+impl BlockingPop {
     /// Returns `None` unless the command is a blocking pop.
     pub fn of(db: u8, spec: &Spec, args: Args<'_>) -> Option<Self> {
         let argument = |at| Bytes::copy_from_slice(args.get(at).unwrap_or_default());
@@ -89,11 +89,11 @@ impl Pop {
     }
 
     /// Returns the elements in the command's `reply`, or `None` if the command removed nothing.
-    pub fn popped(mut self, reply: &Reply) -> Option<Popped> {
+    pub fn popped(mut self, reply: &Reply) -> Option<PoppedElements> {
         let (key, elements) = match reply {
             Reply::Array(streams) if self.inverse == Id::StreamReturn => {
                 let ranges = streams.iter().filter_map(range_of).collect();
-                return Some(Popped { pop: self, elements: Vec::new(), ranges });
+                return Some(PoppedElements { pop: self, elements: Vec::new(), ranges });
             }
             Reply::Bulk(moved) => (None, vec![(moved.clone(), None)]),
             Reply::Array(items) => match items.as_slice() {
@@ -108,7 +108,7 @@ impl Pop {
         if let Some(key) = key {
             self.arguments.insert(0, key.clone());
         }
-        Some(Popped { pop: self, elements, ranges: Vec::new() })
+        Some(PoppedElements { pop: self, elements, ranges: Vec::new() })
     }
 }
 
@@ -135,7 +135,7 @@ fn range_of(stream: &Reply) -> Option<[Bytes; 4]> {
     Some([key, first, last, entries.len().to_string().into()])
 }
 
-impl Popped {
+impl PoppedElements {
     /// Returns the approximate memory of the elements.
     pub fn bytes(&self) -> usize {
         let of_elements: usize = self.elements.iter().map(|(element, _)| element.len()).sum();

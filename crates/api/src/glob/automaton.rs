@@ -3,7 +3,7 @@
 //! Bit `n` of the state is set if the text so far matches the first `n` elements of the pattern.
 //! One byte of text costs a few operations per 64 elements, however long a class is.
 
-use super::{Element, element};
+use super::{ByteMatcher, element};
 
 const WORD_BITS: usize = u64::BITS as usize;
 /// Longer patterns are not compiled, because the table needs 32 bytes for each element.
@@ -11,7 +11,7 @@ pub(super) const ELEMENTS_MAX: usize = crate::limits::KEY_BYTES_MAX;
 
 /// A 64-bit slice of each of the automaton's bit masks.
 #[derive(Debug)]
-struct Word {
+struct MaskWord {
     /// For each byte, the elements that match it.
     takes: [u64; 256],
     /// The elements that match any byte.
@@ -23,14 +23,14 @@ struct Word {
 /// A compiled pattern.
 #[derive(Debug)]
 pub(super) struct Automaton {
-    words: Vec<Word>,
+    words: Vec<MaskWord>,
     elements: usize,
 }
 
 impl Automaton {
     /// Compiles `pattern`. Returns `None` if the pattern has too many elements.
     pub(super) fn new(mut pattern: &[u8]) -> Option<Self> {
-        let empty = || Word { takes: [0; 256], any: 0, stars: 0 };
+        let empty = || MaskWord { takes: [0; 256], any: 0, stars: 0 };
         let (mut words, mut elements) = (vec![empty()], 0);
         loop {
             while let [b'*', tail @ ..] = pattern {
@@ -51,9 +51,9 @@ impl Automaton {
             words.resize_with(elements / WORD_BITS + 1, empty);
             let (word, bit) = (words.last_mut()?, 1 << (elements % WORD_BITS));
             match next {
-                Element::Any => word.any |= bit,
-                Element::Byte(byte) => *word.takes.get_mut(usize::from(byte))? |= bit,
-                Element::Class { is_negated } => {
+                ByteMatcher::Any => word.any |= bit,
+                ByteMatcher::Byte(byte) => *word.takes.get_mut(usize::from(byte))? |= bit,
+                ByteMatcher::Class { is_negated } => {
                     for (takes, is_listed) in word.takes.iter_mut().zip(listed) {
                         *takes |= if is_listed == is_negated { 0 } else { bit };
                     }

@@ -8,7 +8,8 @@ use std::task::{Context, Poll, Waker};
 use super::*;
 use crate::error::LEADER_SILENT;
 
-const OPERATIONS: [Operation; 3] = [Operation::Read, Operation::IdempotentWrite, Operation::Write];
+const OPERATIONS: [RequestKind; 3] =
+    [RequestKind::Read, RequestKind::IdempotentWrite, RequestKind::Write];
 
 #[test]
 fn the_decision_depends_on_the_failure_the_operation_and_the_purpose() {
@@ -29,7 +30,7 @@ fn the_decision_depends_on_the_failure_the_operation_and_the_purpose() {
 
 /// Runs a request whose first attempts fail with `failures`, under a schedule that allows three
 /// attempts. Returns the result, and the pauses in seconds.
-fn run(operation: Operation, failures: &[Error]) -> (Result<(), Error>, Vec<u64>) {
+fn run(operation: RequestKind, failures: &[Error]) -> (Result<(), Error>, Vec<u64>) {
     let pauses = RefCell::new(Vec::new());
     let schedule =
         |_: &Error, failed: u32| (failed < 3).then(|| Duration::from_secs(failed.into()));
@@ -49,19 +50,19 @@ fn run(operation: Operation, failures: &[Error]) -> (Result<(), Error>, Vec<u64>
 #[test]
 fn the_schedule_determines_the_pauses_and_the_last_attempt() {
     let failures = ["first", "second", "third"].map(Error::not_applied);
-    assert_eq!(run(Operation::Write, &failures[..2]), (Ok(()), vec![1, 2]));
-    assert_eq!(run(Operation::Write, &failures), (Err(failures[2].clone()), vec![1, 2]));
+    assert_eq!(run(RequestKind::Write, &failures[..2]), (Ok(()), vec![1, 2]));
+    assert_eq!(run(RequestKind::Write, &failures), (Err(failures[2].clone()), vec![1, 2]));
 }
 
 #[test]
 fn a_schedule_cannot_permit_an_unsafe_retry() {
     let failures = [Error::unknown("lost")];
-    assert_eq!(run(Operation::Write, &failures), (Err(failures[0].clone()), vec![]));
+    assert_eq!(run(RequestKind::Write, &failures), (Err(failures[0].clone()), vec![]));
 }
 
 #[test]
 fn the_unknown_outcome_of_a_write_outlasts_later_rejections() {
     let failures = [Error::unknown("lost"), Error::loading(), Error::moved()];
-    assert_eq!(run(Operation::IdempotentWrite, &failures).0, Err(failures[0].clone()));
-    assert_eq!(run(Operation::Read, &failures).0, Err(Error::moved()));
+    assert_eq!(run(RequestKind::IdempotentWrite, &failures).0, Err(failures[0].clone()));
+    assert_eq!(run(RequestKind::Read, &failures).0, Err(Error::moved()));
 }

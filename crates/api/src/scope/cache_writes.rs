@@ -2,7 +2,7 @@
 //! spread namespace. A cache can lose any key at any time, so its clients cannot rely on atomicity.
 
 use super::Scope;
-use super::compound::{Calls, TransactionRef, queued};
+use super::compound::{TransactionCalls, TransactionRef, queued};
 use crate::namespace::Namespaces;
 use crate::prefix::PrefixSet;
 use crate::{Args, Call, CommandId as Id, Spec, Transaction};
@@ -38,14 +38,18 @@ impl Namespaces {
     pub(super) fn divides_queued<'a>(
         &self,
         caches: &PrefixSet,
-        queued: &TransactionRef<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl TransactionCalls<'a>>,
     ) -> bool {
         queued.watches.is_empty()
             && !queued.has_idempotency_key
             && self.are_cache_writes(caches, queued.calls.clone())
     }
 
-    fn are_cache_writes<'a>(&self, caches: &PrefixSet, mut calls: impl Calls<'a>) -> bool {
+    fn are_cache_writes<'a>(
+        &self,
+        caches: &PrefixSet,
+        mut calls: impl TransactionCalls<'a>,
+    ) -> bool {
         let mut namespace = None;
         let mut is_spread_cache_key = |db, key: &[u8]| {
             let found = self.scope_in(self.of_key(db, key), db, || 0);

@@ -8,7 +8,7 @@ use crate::{Args, CommandId as Id, Reply, Spec, Transaction, Watch};
 
 /// The rejection of a command that a script has called.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Denial {
+pub struct CallRejection {
     /// The error reply.
     pub reply: Reply,
     /// True if the script must end without effect, even if it has used `pcall`. Programs in a
@@ -18,9 +18,12 @@ pub struct Denial {
 
 /// The commands of a transaction, each with its database. An iterator avoids copying the commands
 /// of a log entry.
-pub(super) trait Calls<'a>: Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone {}
+pub(super) trait TransactionCalls<'a>:
+    Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone
+{
+}
 
-impl<'a, T: Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone> Calls<'a> for T {}
+impl<'a, T: Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone> TransactionCalls<'a> for T {}
 
 /// A borrowed transaction, from a client or from a log entry.
 pub(super) struct TransactionRef<'w, C> {
@@ -29,7 +32,7 @@ pub(super) struct TransactionRef<'w, C> {
     pub(super) has_idempotency_key: bool,
 }
 
-pub(super) fn queued(transaction: &Transaction) -> TransactionRef<'_, impl Calls<'_>> {
+pub(super) fn queued(transaction: &Transaction) -> TransactionRef<'_, impl TransactionCalls<'_>> {
     TransactionRef {
         calls: transaction.calls.iter().map(|call| (call.db, call.spec, call.args.as_args())),
         watches: &transaction.watches,
@@ -37,7 +40,7 @@ pub(super) fn queued(transaction: &Transaction) -> TransactionRef<'_, impl Calls
     }
 }
 
-impl<'a, C: Calls<'a>> TransactionRef<'_, C> {
+impl<'a, C: TransactionCalls<'a>> TransactionRef<'_, C> {
     pub(super) fn is_of_import(&self) -> bool {
         self.calls.clone().any(|(_, spec, _)| is_of_import(spec.id))
     }
@@ -78,7 +81,7 @@ impl Namespaces {
 
     pub(super) fn watched_range<'a>(
         &self,
-        queued: &TransactionRef<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl TransactionCalls<'a>>,
     ) -> Option<FullScope> {
         let has_script = queued.calls.clone().any(|(_, spec, _)| spec.family == Family::Scripting);
         if queued.has_idempotency_key || has_script {
@@ -91,7 +94,7 @@ impl Namespaces {
 
     pub(super) fn scope_of_all<'a>(
         &self,
-        calls: impl Calls<'a>,
+        calls: impl TransactionCalls<'a>,
         watches: &[Watch],
     ) -> Result<FullScope, Reply> {
         self.common_scope(calls, watches, Self::scope_of_part)
@@ -111,7 +114,7 @@ impl Namespaces {
 
     pub(super) fn scope_without_searches<'a>(
         &self,
-        queued: &TransactionRef<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl TransactionCalls<'a>>,
     ) -> Result<Option<FullScope>, Reply> {
         let others = queued.calls.clone().filter(|(_, spec, _)| spec.routing != Routing::Index);
         if others.clone().all(|(db, spec, args)| self.scope_of_part(db, spec, args) == Ok(None)) {
@@ -124,7 +127,7 @@ impl Namespaces {
     /// its patterns.
     pub(super) fn scope_of_all_with_derived_keys<'a>(
         &self,
-        queued: &TransactionRef<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl TransactionCalls<'a>>,
     ) -> Option<FullScope> {
         let mut routings = queued.calls.clone().map(|(_, spec, _)| spec.routing);
         if !routings.any(|routing| routing == Routing::KeysAndPatterns) {
@@ -140,7 +143,7 @@ impl Namespaces {
 
     fn common_scope<'a>(
         &self,
-        mut calls: impl Calls<'a>,
+        mut calls: impl TransactionCalls<'a>,
         watches: &[Watch],
         scope_of: impl Fn(&Self, u8, &Spec, Args<'_>) -> Result<Option<FullScope>, Reply>,
     ) -> Result<FullScope, Reply> {
@@ -167,7 +170,7 @@ impl Namespaces {
     /// every few keys. Import commands and flushes apply only to the group that has these keys.
     pub(super) fn scope_of_import<'a>(
         &self,
-        queued: &TransactionRef<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl TransactionCalls<'a>>,
     ) -> Result<FullScope, Reply> {
         let watches = queued.watches.iter().filter(|it| it.seen != Watch::OF_IMPORT);
         let mut scopes = Vec::from_iter(watches.map(|it| self.scope_of_key(it.db, &it.key)));
@@ -196,7 +199,7 @@ impl Namespaces {
         db: u8,
         spec: &Spec,
         args: Args<'_>,
-    ) -> Result<(), Denial> {
+    ) -> Result<(), CallRejection> {
         let reply = match self.scope_of_part_with_derived_keys(db, spec, args) {
             Ok(None) => return Ok(()),
             Ok(Some(other)) if own.with(other) == Some(own) => return Ok(()),
@@ -215,8 +218,8 @@ impl Namespaces {
             Err(reply) => reply,
         };
         Err(match self.foreign_access(own, db, spec, args) {
-            Some(reply) => Denial { reply, aborts_script: true },
-            None => Denial { reply, aborts_script: own.scope == Scope::Whole },
+            Some(reply) => CallRejection { reply, aborts_script: true },
+            None => CallRejection { reply, aborts_script: own.scope == Scope::Whole },
         })
     }
 

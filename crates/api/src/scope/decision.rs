@@ -3,7 +3,7 @@
 
 use std::borrow::Borrow;
 
-use super::compound::{Calls, TransactionRef, queued};
+use super::compound::{TransactionCalls, TransactionRef, queued};
 use super::{DataAccess, FullScope};
 use crate::command::{Merge, Routing};
 use crate::namespace::Namespaces;
@@ -21,7 +21,7 @@ pub enum ClientRequest<'a> {
 
 /// How a sharded cluster handles a request.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Decision {
+pub enum RoutingDecision {
     /// The group that owns this scope executes the request.
     One(FullScope),
     /// The transaction of an import, which has chosen a range of slots that one shard owns.
@@ -42,7 +42,7 @@ pub enum Decision {
     /// Each shard executes a transaction with only the cache writes to its own keys.
     DividedTransaction,
     /// Each of the recipients executes the whole command.
-    Broadcast(Recipients, Merge),
+    Broadcast(BroadcastTargets, Merge),
     /// The shard that has the search index executes the command or the read-only transaction. The
     /// namespaces do not reveal which shard that is.
     Index,
@@ -52,7 +52,7 @@ pub enum Decision {
 
 /// The groups that receive a broadcast command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recipients {
+pub enum BroadcastTargets {
     /// The shards that can have keys which the command matches.
     Matching,
     /// All shards.
@@ -61,7 +61,7 @@ pub enum Recipients {
     AllGroups,
 }
 
-impl Decision {
+impl RoutingDecision {
     /// Returns true unless the request is accepted with every number of shards.
     pub fn may_be_refused(&self) -> bool {
         match self {
@@ -86,11 +86,11 @@ pub fn decide<C: Borrow<PrefixSet>>(
     namespaces: &Namespaces,
     caches: impl FnOnce() -> C,
     request: ClientRequest<'_>,
-) -> Decision {
+) -> RoutingDecision {
     match request {
         ClientRequest::Command(call) => match namespaces.need(call.db, call.spec, call.args) {
-            Ok(DataAccess::One(scope)) => Decision::One(scope),
-            Ok(DataAccess::Nothing) => Decision::One(namespaces.scope_without_keys(call.db)),
+            Ok(DataAccess::One(scope)) => RoutingDecision::One(scope),
+            Ok(DataAccess::Nothing) => RoutingDecision::One(namespaces.scope_without_keys(call.db)),
             Ok(DataAccess::SeveralSlots) => decide_division(namespaces, caches, &call),
             Ok(DataAccess::AllShards) => decide_broadcast(call.spec.routing),
             Err(refusal) => decide_refusal(namespaces, &call, refusal),
@@ -107,35 +107,35 @@ fn decide_division<C: Borrow<PrefixSet>>(
     namespaces: &Namespaces,
     caches: impl FnOnce() -> C,
     call: &Call<'_>,
-) -> Decision {
+) -> RoutingDecision {
     match call.spec.routing {
-        Routing::Divided(merge) => Decision::Divided(merge),
+        Routing::Divided(merge) => RoutingDecision::Divided(merge),
         Routing::CacheWrite if namespaces.divides_cache_write(caches().borrow(), call) => {
-            Decision::Divided(Merge::First)
+            RoutingDecision::Divided(Merge::First)
         }
-        _ => Decision::Refused(namespaces.several_scopes(call.db, call.spec, call.args)),
+        _ => RoutingDecision::Refused(namespaces.several_scopes(call.db, call.spec, call.args)),
     }
 }
 
 /// Decides on a command whose arguments alone do not confine it to a scope.
 #[cold]
-fn decide_refusal(namespaces: &Namespaces, call: &Call<'_>, refusal: Reply) -> Decision {
+fn decide_refusal(namespaces: &Namespaces, call: &Call<'_>, refusal: Reply) -> RoutingDecision {
     match namespaces.scope_with_derived_keys(call.db, call.spec, call.args) {
-        Some(scope) => Decision::DerivedKeys { scope, refusal },
-        None => Decision::Refused(refusal),
+        Some(scope) => RoutingDecision::DerivedKeys { scope, refusal },
+        None => RoutingDecision::Refused(refusal),
     }
 }
 
 /// Decides on a command that needs [all shards](DataAccess::AllShards).
 #[inline(never)]
-fn decide_broadcast(routing: Routing) -> Decision {
+fn decide_broadcast(routing: Routing) -> RoutingDecision {
     match routing {
         Routing::Database(merge) | Routing::Slot(merge) => {
-            Decision::Broadcast(Recipients::Matching, merge)
+            RoutingDecision::Broadcast(BroadcastTargets::Matching, merge)
         }
-        Routing::AllShards(merge) => Decision::Broadcast(Recipients::AllShards, merge),
-        Routing::AllGroups(merge) => Decision::Broadcast(Recipients::AllGroups, merge),
-        Routing::Index => Decision::Index,
+        Routing::AllShards(merge) => RoutingDecision::Broadcast(BroadcastTargets::AllShards, merge),
+        Routing::AllGroups(merge) => RoutingDecision::Broadcast(BroadcastTargets::AllGroups, merge),
+        Routing::Index => RoutingDecision::Index,
         other => unreachable!("a command with the routing {other:?} never needs all shards"),
     }
 }
@@ -144,24 +144,28 @@ fn decide_broadcast(routing: Routing) -> Decision {
 pub(super) fn decide_transaction<'a, C: Borrow<PrefixSet>>(
     namespaces: &Namespaces,
     caches: impl FnOnce() -> C,
-    queued: &TransactionRef<'_, impl Calls<'a>>,
-) -> Decision {
+    queued: &TransactionRef<'_, impl TransactionCalls<'a>>,
+) -> RoutingDecision {
     if queued.is_of_import() {
-        return namespaces.scope_of_import(queued).map_or_else(Decision::Refused, Decision::Import);
+        return namespaces
+            .scope_of_import(queued)
+            .map_or_else(RoutingDecision::Refused, RoutingDecision::Import);
     }
     let refusal = match namespaces.scope_of_all(queued.calls.clone(), queued.watches) {
-        Ok(scope) => return Decision::One(scope),
+        Ok(scope) => return RoutingDecision::One(scope),
         Err(refusal) => refusal,
     };
     if queued.is_search() {
         let others = namespaces.scope_without_searches(queued);
-        return others.map_or_else(Decision::Refused, |_| Decision::Index);
+        return others.map_or_else(RoutingDecision::Refused, |_| RoutingDecision::Index);
     }
     if namespaces.divides_queued(caches().borrow(), queued) {
-        return Decision::DividedTransaction;
+        return RoutingDecision::DividedTransaction;
     }
     if let Some(scope) = namespaces.scope_of_all_with_derived_keys(queued) {
-        return Decision::DerivedKeys { scope, refusal };
+        return RoutingDecision::DerivedKeys { scope, refusal };
     }
-    namespaces.watched_range(queued).map_or(Decision::Refused(refusal), Decision::WatchedRange)
+    namespaces
+        .watched_range(queued)
+        .map_or(RoutingDecision::Refused(refusal), RoutingDecision::WatchedRange)
 }

@@ -99,8 +99,8 @@ fn the_shard_checks_the_keys_of_a_sort_pattern_that_can_stay_in_a_whole_namespac
             [ClientRequest::Command(call.as_call()), ClientRequest::Transaction(&transaction)]
         {
             match decide(map.namespaces(), || PrefixSet::EMPTY, request) {
-                Decision::DerivedKeys { .. } => assert!(is_left_to_shard, "{line}"),
-                Decision::Refused(_) => assert!(!is_left_to_shard, "{line}"),
+                RoutingDecision::DerivedKeys { .. } => assert!(is_left_to_shard, "{line}"),
+                RoutingDecision::Refused(_) => assert!(!is_left_to_shard, "{line}"),
                 other => panic!("{line}: {other:?}"),
             }
         }

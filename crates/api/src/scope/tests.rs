@@ -49,18 +49,18 @@ fn the_keys_of_a_command_that_can_be_divided_are_its_first_arguments() {
 fn the_routing_of_a_command_determines_the_decision() {
     let caches = PrefixSet::new([(Prefix::new(0, "c").unwrap(), ())]).unwrap();
     for (line, expected) in [
-        ("MGET a {a}1", Decision::One(Scope::slot(15_495).into())),
-        ("EVAL script 0", Decision::One(FullScope::ROOT)),
-        ("JSON.MGET a b $", Decision::Divided(Merge::Values)),
-        ("DEL a b", Decision::Divided(Merge::Sum)),
-        ("MSET c{a} 1 c{b} 2", Decision::Divided(Merge::First)),
-        ("MSET c{a} 1 c{b} 2 c{c}", Decision::Refused(several_slots())),
-        ("MSET c{a} 1 b 2", Decision::Refused(several_slots())),
-        ("MSETNX c{a} 1 c{b} 2", Decision::Refused(several_slots())),
-        ("DBSIZE", Decision::Broadcast(Recipients::Matching, Merge::Sum)),
-        ("FLUSHALL", Decision::Broadcast(Recipients::AllShards, Merge::First)),
-        ("SCRIPT.EXISTS sha", Decision::Broadcast(Recipients::AllGroups, Merge::And)),
-        ("FT.SEARCH books *", Decision::Index),
+        ("MGET a {a}1", RoutingDecision::One(Scope::slot(15_495).into())),
+        ("EVAL script 0", RoutingDecision::One(FullScope::ROOT)),
+        ("JSON.MGET a b $", RoutingDecision::Divided(Merge::Values)),
+        ("DEL a b", RoutingDecision::Divided(Merge::Sum)),
+        ("MSET c{a} 1 c{b} 2", RoutingDecision::Divided(Merge::First)),
+        ("MSET c{a} 1 c{b} 2 c{c}", RoutingDecision::Refused(several_slots())),
+        ("MSET c{a} 1 b 2", RoutingDecision::Refused(several_slots())),
+        ("MSETNX c{a} 1 c{b} 2", RoutingDecision::Refused(several_slots())),
+        ("DBSIZE", RoutingDecision::Broadcast(BroadcastTargets::Matching, Merge::Sum)),
+        ("FLUSHALL", RoutingDecision::Broadcast(BroadcastTargets::AllShards, Merge::First)),
+        ("SCRIPT.EXISTS sha", RoutingDecision::Broadcast(BroadcastTargets::AllGroups, Merge::And)),
+        ("FT.SEARCH books *", RoutingDecision::Index),
     ] {
         let call = call(0, line);
         let decision = decide(&SLOTS_ONLY, || &caches, ClientRequest::Command(call.as_call()));
@@ -74,7 +74,10 @@ fn a_watch_in_another_slot_depends_on_the_map_and_so_counts_as_refused() {
     let transaction = Transaction { watches, calls: vec![call(0, "SET a 1")], idempotency: None };
     let decision =
         decide(&SLOTS_ONLY, || PrefixSet::EMPTY, ClientRequest::Transaction(&transaction));
-    assert_eq!(decision, Decision::WatchedRange(Scope::Slots { first: 3300, last: 15_495 }.into()));
+    assert_eq!(
+        decision,
+        RoutingDecision::WatchedRange(Scope::Slots { first: 3300, last: 15_495 }.into())
+    );
     assert!(decision.may_be_refused());
 }
 

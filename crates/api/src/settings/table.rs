@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Definition, Field, Kind, Target};
+use super::{Definition, FieldAccessor, Kind, SettingOwner};
 use crate::duration::{MILLISECOND, SECOND};
 
 /// The current values of the settings that a node's Raft groups use.
@@ -56,7 +56,7 @@ pub const MAX_MEMORY: Definition = Definition::flag(
      and of STORE commands such as SUNIONSTORE. Minimum: 1mb. Default: three quarters of the \
      host's memory or of the cgroup limit, whichever is lower. A flag, variable or configuration \
      file can also specify a percentage of that memory, such as 50%.",
-    Target::Node(Field {
+    SettingOwner::Node(FieldAccessor {
         get: |live| if live.max_memory_bytes == u64::MAX { 0 } else { live.max_memory_bytes },
         set: |live, bytes| live.max_memory_bytes = if bytes == 0 { u64::MAX } else { bytes },
     }),
@@ -74,7 +74,7 @@ pub const MAX_MEMORY_POLICY: Definition = Definition::flag(
      random keys (allkeys-random). volatile-lru, volatile-lfu, volatile-lrm and volatile-random do \
      the same, but evict only keys that have a TTL. volatile-ttl evicts the keys that expire \
      soonest. Use the same value on all members.",
-    Target::Cluster,
+    SettingOwner::Cluster,
 )
 .in_redis("maxmemory-policy")
 .default("noeviction");
@@ -87,7 +87,7 @@ pub const HISTORY_SIZE: Definition = Definition::flag(
      when the history exceeds this size, or when memory or disk space is about to run out. Use the \
      same value on all members. Minimum: 64kb. Default: a quarter of --max-memory, or 1gb if all \
      members use the disk engine.",
-    Target::Node(Field {
+    SettingOwner::Node(FieldAccessor {
         get: |live| live.history_bytes.unwrap_or_default(),
         set: |live, bytes| live.history_bytes = (bytes > 0).then_some(bytes),
     }),
@@ -101,7 +101,7 @@ pub const BUSY_REPLY_THRESHOLD: Definition = Definition::flag(
     "How long a script or function can run on the leader before other writes fail with BUSY. Until \
      then, writes wait for the script. The leader's value applies. A number without a unit is in \
      milliseconds. With 0, writes always wait.",
-    Target::Node(Field {
+    SettingOwner::Node(FieldAccessor {
         get: |live| u64::try_from(live.busy_reply_threshold.as_millis()).unwrap_or(u64::MAX),
         set: |live, ms| live.busy_reply_threshold = Duration::from_millis(ms),
     }),
@@ -116,7 +116,7 @@ pub const MAX_CONNECTIONS: Definition = Definition::flag(
     "max-connections",
     "NUMBER",
     "The maximum number of Redis client connections, from 1 to 1000000.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 )
 .in_redis("maxclients")
 .kind(Kind::Number { min: 1, max: 1_000_000 })
@@ -129,7 +129,7 @@ pub const LOG_LEVEL: Definition = Definition::flag(
     "The log level: error, warn, info, debug or trace. You can also set a level per crate (a \
      component of Quorate), as in info,quorate_node=debug. If you list only crates, the remaining \
      crates log at info. Logs are written to standard error.",
-    Target::Log,
+    SettingOwner::Log,
 )
 .in_redis("loglevel")
 .default("info");
@@ -140,7 +140,7 @@ pub const BACKUP_EVERY: Definition = Definition::flag(
     "TIME",
     "The interval between scheduled backups. The schedule is aligned to multiples of the interval \
      in UTC, so 1d creates a backup at midnight UTC.",
-    Target::Backups,
+    SettingOwner::Backups,
 )
 .default("1h");
 
@@ -149,7 +149,7 @@ pub const BACKUP_KEEP: Definition = Definition::flag(
     "backup-keep",
     "NUMBER",
     "The number of recent scheduled backups to keep for this cluster, from 1 to 100000.",
-    Target::Backups,
+    SettingOwner::Backups,
 )
 .default("24");
 
@@ -160,7 +160,7 @@ pub const BACKUP_KEEP_DAILY: Definition = Definition::flag(
     "The number of daily backups to keep in addition. Among the backups that --backup-keep or \
      --backup-max-age would delete, the backup with the most keys is kept for each of this many \
      days (UTC).",
-    Target::Backups,
+    SettingOwner::Backups,
 )
 .default("0");
 
@@ -170,7 +170,7 @@ pub const BACKUP_KEEP_WEEKLY: Definition = Definition::flag(
     "NUMBER",
     "The number of weekly backups to keep in addition. This works like --backup-keep-daily, and \
      covers the weeks before the daily backups. Weeks start on Monday.",
-    Target::Backups,
+    SettingOwner::Backups,
 )
 .default("0");
 
@@ -180,7 +180,7 @@ pub const BACKUP_KEEP_BEFORE_LOSS: Definition = Definition::flag(
     "TIME",
     "How long to keep the last backup that precedes a loss of more than half of the keys in any \
      database or namespace. This protection overrides the other retention limits. 0s disables it.",
-    Target::Backups,
+    SettingOwner::Backups,
 )
 .default("7d");
 
@@ -190,7 +190,7 @@ pub const BACKUP_MAX_AGE: Definition = Definition::flag(
     "TIME",
     "Delete scheduled backups that are older than this. The newest backup and the daily and weekly \
      backups are exempt.",
-    Target::Backups,
+    SettingOwner::Backups,
 );
 
 /// The interval at which the Raft log is archived.
@@ -201,14 +201,14 @@ pub const ARCHIVE_EVERY: Definition = Definition::flag(
      archive enables point-in-time recovery, in which `quorate backup restore` recovers the state \
      before any archived write since the oldest backup. If the backup location is a directory, all \
      members must share it.",
-    Target::Backups,
+    SettingOwner::Backups,
 );
 
 /// The length of the ACL log, which must be short because `ACL LOG` replies without yielding.
 pub const ACLLOG_MAX_LEN: Definition = Definition::config(
     "acllog-max-len",
     "The maximum number of denied commands and failed logins in `ACL LOG`.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 )
 .kind(Kind::Number { min: 0, max: 10_000 });
 
@@ -217,7 +217,7 @@ pub const CLIENT_OUTPUT_BUFFER_LIMIT: Definition = Definition::config(
     "client-output-buffer-limit",
     "Raises a node's limit on unread pub/sub messages, as in `pubsub 1gb 0 0`. With a size of 0, \
      that limit equals max-memory. Lower limits, soft limits and other classes have no effect.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 );
 
 /// The threshold of the latency monitor.
@@ -225,7 +225,7 @@ pub const LATENCY_MONITOR_THRESHOLD: Definition = Definition::config(
     "latency-monitor-threshold",
     "The minimum duration of the events that `LATENCY` records. A number without a unit \
      is in milliseconds. 0 disables the latency monitor.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 )
 .unit(MILLISECOND);
 
@@ -234,7 +234,7 @@ pub const LFU_DECAY_TIME: Definition = Definition::config(
     "lfu-decay-time",
     "The idle time after which LFU eviction decrements a key's access counter. The value \
      is in minutes. 0 disables the decay.",
-    Target::Cluster,
+    SettingOwner::Cluster,
 );
 
 /// The growth of the LFU counters.
@@ -242,7 +242,7 @@ pub const LFU_LOG_FACTOR: Definition = Definition::config(
     "lfu-log-factor",
     "How slowly the access counters for LFU eviction grow. A higher factor distinguishes \
      higher access rates.",
-    Target::Cluster,
+    SettingOwner::Cluster,
 );
 
 /// The sample size of eviction.
@@ -250,7 +250,7 @@ pub const MAXMEMORY_SAMPLES: Definition = Definition::config(
     "maxmemory-samples",
     "The number of keys to sample for each eviction. More samples are more accurate, but \
      use more CPU time.",
-    Target::Cluster,
+    SettingOwner::Cluster,
 );
 
 /// The classes of keyspace notifications.
@@ -258,7 +258,7 @@ pub const NOTIFY_KEYSPACE_EVENTS: Definition = Definition::config(
     "notify-keyspace-events",
     "The classes of keyspace notifications to publish, such as `Ex` for expired keys. An \
      empty value disables notifications.",
-    Target::Cluster,
+    SettingOwner::Cluster,
 );
 
 /// The threshold of the slow log.
@@ -266,7 +266,7 @@ pub const SLOWLOG_LOG_SLOWER_THAN: Definition = Definition::config(
     "slowlog-log-slower-than",
     "The minimum duration of the commands that the slow log records. A number without a \
      unit is in microseconds. A negative number disables the slow log.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 )
 .unit(Duration::from_micros(1));
 
@@ -274,7 +274,7 @@ pub const SLOWLOG_LOG_SLOWER_THAN: Definition = Definition::config(
 pub const SLOWLOG_MAX_LEN: Definition = Definition::config(
     "slowlog-max-len",
     "The maximum number of entries in a node's slow log.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 );
 
 /// The TCP keepalive time. The maximum is the largest value that Linux accepts.
@@ -282,7 +282,7 @@ pub const TCP_KEEPALIVE: Definition = Definition::config(
     "tcp-keepalive",
     "The idle time after which the node sends TCP keepalive probes to a client. A number \
      without a unit is in seconds. 0 disables the probes.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 )
 .unit(SECOND)
 .kind(Kind::Number { min: 0, max: 32_767 });
@@ -292,7 +292,7 @@ pub const TIMEOUT: Definition = Definition::config(
     "timeout",
     "The idle time after which the node closes a Redis connection. A number without a \
      unit is in seconds. 0 disables the timeout.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 )
 .unit(SECOND)
 .kind(Kind::Number { min: 0, max: (1 << 31) - 1 });
@@ -301,6 +301,6 @@ pub const TIMEOUT: Definition = Definition::config(
 pub const TRACKING_TABLE_MAX_KEYS: Definition = Definition::config(
     "tracking-table-max-keys",
     "The maximum number of keys that a node tracks for client-side caching.",
-    Target::FrontEnd,
+    SettingOwner::FrontEnd,
 )
 .kind(Kind::Number { min: 0, max: i64::MAX.unsigned_abs() });

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{KeyRange, Op, Put, Ranges, Refusal, Txn, TxnLimits};
+use super::{KeyRange, Op, Put, RangeSet, Refusal, Txn, TxnLimits};
 
 impl KeyRange {
     pub(super) fn check(&self) -> Result<(), Refusal> {
@@ -28,8 +28,8 @@ impl Put {
 impl Txn {
     pub(super) fn check(&self, limits: TxnLimits) -> Result<(), Refusal> {
         self.check_ops(limits.per_branch())?;
-        Writes::of(&self.success)?;
-        Writes::of(&self.failure).map(drop)
+        WriteSet::of(&self.success)?;
+        WriteSet::of(&self.failure).map(drop)
     }
 
     /// A nested transaction may use only the part of the operation limit that its enclosing
@@ -49,12 +49,12 @@ impl Txn {
 
 /// The keys that one branch of a transaction may put or delete.
 #[derive(Default)]
-struct Writes<'a> {
+struct WriteSet<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deletes: Ranges,
+    deletes: RangeSet,
 }
 
-impl<'a> Writes<'a> {
+impl<'a> WriteSet<'a> {
     /// Refuses a key that is put twice, or put and deleted. Like etcd, it lets two cases pass: a
     /// deleted range without an end, and a deletion in a later nested transaction than the put.
     fn of(ops: &'a [Op]) -> Result<Self, Refusal> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::watch::{Notice, WatchRequest, WatchStream, Watcher};
 use super::{Refusal, Request};
-use crate::retry::{Operation, RetryPolicy};
+use crate::retry::{RequestKind, RetryPolicy};
 use crate::{Answer, Error, Idempotency, OwnedCall};
 
 /// The number of attempts before a request's failure is reported. A node holds each attempt while a
@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Must: check that user's permissions for each call and each watcher.
 pub trait Client: Clone + 'static {
     /// The type of watcher that [`Client::watch`] returns.
-    type Watcher: NoticeSource;
+    type Watcher: WatchReceiver;
 
     /// Executes a command without retrying. A missing permission produces a NOPERM reply.
     fn call(&self, call: OwnedCall) -> impl Future<Output = Answer>;
@@ -42,18 +42,18 @@ pub trait Client: Clone + 'static {
 }
 
 /// A source of notifications from one watcher.
-pub trait NoticeSource {
+pub trait WatchReceiver {
     /// Polls for the watcher's next notification.
     fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;
 }
 
-impl NoticeSource for Watcher {
+impl WatchReceiver for Watcher {
     fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
         self.poll_next(cx)
     }
 }
 
-impl NoticeSource for Box<dyn WatchStream> {
+impl WatchReceiver for Box<dyn WatchStream> {
     fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
         self.poll_next(cx)
     }
@@ -118,7 +118,7 @@ impl<C: Client> RetryingClient<C> {
     async fn run_with<R: Request>(
         &self,
         request: &R,
-        policy: fn(Operation) -> RetryPolicy,
+        policy: fn(RequestKind) -> RetryPolicy,
         attempts: u32,
     ) -> Result<R::Response, Failure> {
         let client = &self.client;
@@ -126,9 +126,9 @@ impl<C: Client> RetryingClient<C> {
         let operation = if call.spec.is_write() {
             let key = [client.random(), client.random()].map(u64::to_be_bytes).concat();
             call.idempotency = Some(Idempotency { client: key.into(), sequence: 0 });
-            Operation::IdempotentWrite
+            RequestKind::IdempotentWrite
         } else {
-            Operation::Read
+            RequestKind::Read
         };
         let deadline = self.timeout.as_ref().map(|it| (&it.now, (it.now)() + it.duration));
         let schedule = |_: &Error, failures| {

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use super::client::RetryingClient;
 use super::watch::{Notice, WatchRequest};
 use super::{
-    Client, Event, EventKind, Failure, KeyValue, NoticeSource, Op, Put, RangeRequest, Refusal, Txn,
-    lock,
+    Client, Event, EventKind, Failure, KeyValue, Op, Put, RangeRequest, Refusal, Txn,
+    WatchReceiver, lock,
 };
 use crate::Error;
 

@@ -8,7 +8,7 @@ use crate::{Args, CommandId};
 
 /// A key range that a command accesses, and the type of access.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UsedRange {
+pub struct RangeAccess {
     /// The accessed keys.
     pub range: KeyRange,
     /// True if the reply reveals information about the keys' contents.
@@ -20,9 +20,9 @@ pub struct UsedRange {
 /// The keys and leases that a command's arguments refer to. The footprint is empty if the arguments
 /// are malformed, because such a command only returns an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Footprint {
+pub struct AccessSet {
     /// The keys and ranges that the command accesses.
-    pub ranges: Vec<UsedRange>,
+    pub ranges: Vec<RangeAccess>,
     /// The IDs of the leases to which the command's puts attach keys.
     pub leases: Vec<i64>,
     /// The keys of the puts that keep the existing value (`ignore_value`).
@@ -31,7 +31,7 @@ pub struct Footprint {
     pub has_history: bool,
 }
 
-impl Footprint {
+impl AccessSet {
     /// The footprint of the command `id`. It is empty for leases, compactions and imports.
     pub fn of(id: CommandId, args: Args<'_>) -> Self {
         let mut footprint = Self::default();
@@ -42,7 +42,7 @@ impl Footprint {
     }
 
     fn add(&mut self, txn: Txn) {
-        let read = |range| UsedRange { range, reads: true, writes: false };
+        let read = |range| RangeAccess { range, reads: true, writes: false };
         self.ranges.extend(txn.compare.into_iter().map(|compare| read(compare.range)));
         for op in txn.success.into_iter().chain(txn.failure) {
             let (range, reads) = match op {
@@ -62,7 +62,7 @@ impl Footprint {
                 }
                 Op::DeleteRange(delete) => (delete.range, delete.prev_kv),
             };
-            self.ranges.push(UsedRange { range, reads, writes: true });
+            self.ranges.push(RangeAccess { range, reads, writes: true });
         }
     }
 }

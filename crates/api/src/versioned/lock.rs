@@ -16,9 +16,8 @@ use tokio::sync::oneshot;
 use super::client::{RetryTimeout, RetryingClient, first};
 use super::watch::{Notice, WatchRequest};
 use super::{
-    Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue,
-    NoticeSource, Op, OpResponse, Put, RangeRequest, Refusal, SortOrder, SortTarget, Txn,
-    TxnResponse,
+    Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue, Op,
+    OpResponse, Put, RangeRequest, Refusal, SortOrder, SortTarget, Txn, TxnResponse, WatchReceiver,
 };
 use crate::Error;
 
@@ -49,7 +48,7 @@ pub struct HeldLock {
 
 /// The result of an attempt to acquire a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum AcquireResult {
     /// The lock was acquired.
     Held(HeldLock),
     /// The wait timed out while another contender was still ahead in the queue.
@@ -92,9 +91,9 @@ pub fn release(key: &Bytes, token: i64) -> Txn {
     Txn { compare: vec![is_held(key, token)], success: vec![delete(key)], failure: Vec::new() }
 }
 
-/// Spawns a task that acquires a lock. The task deletes the contender's key if the [`Waiter`] is
-/// dropped before completing, or if the result is not [`Outcome::Held`].
-pub fn acquire<C: Client>(client: &C, claim: LockClaim) -> Waiter {
+/// Spawns a task that acquires a lock. The task deletes the contender's key if the
+/// [`AcquireFuture`] is dropped before completing, or if the result is not [`AcquireResult::Held`].
+pub fn acquire<C: Client>(client: &C, claim: LockClaim) -> AcquireFuture {
     acquire_with(client, claim, None)
 }
 
@@ -103,23 +102,23 @@ pub fn acquire_with<C: Client>(
     client: &C,
     claim: LockClaim,
     timeout: Option<RetryTimeout>,
-) -> Waiter {
+) -> AcquireFuture {
     let (sender, receiver) = oneshot::channel();
     let requester = RetryingClient { client: client.clone(), timeout };
     client.spawn(Box::pin(contend(requester, claim, sender)));
-    Waiter(receiver)
+    AcquireFuture(receiver)
 }
 
 /// The result of an acquisition, and the channel on which the waiter confirms receiving it.
-type Delivery = (Result<Outcome, Failure>, oneshot::Sender<()>);
+type LockHandoff = (Result<AcquireResult, Failure>, oneshot::Sender<()>);
 
 /// The future returned by [`acquire`]. It can be awaited on any thread.
 #[derive(Debug)]
 #[must_use = "dropping it gives the claim up"]
-pub struct Waiter(oneshot::Receiver<Delivery>);
+pub struct AcquireFuture(oneshot::Receiver<LockHandoff>);
 
-impl Future for Waiter {
-    type Output = Result<Outcome, Failure>;
+impl Future for AcquireFuture {
+    type Output = Result<AcquireResult, Failure>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Ok((result, receipt)) = ready!(Pin::new(&mut self.0).poll(cx)) else {
@@ -136,7 +135,7 @@ impl Future for Waiter {
 async fn contend<C: Client>(
     requester: RetryingClient<C>,
     claim: LockClaim,
-    mut asker: oneshot::Sender<Delivery>,
+    mut asker: oneshot::Sender<LockHandoff>,
 ) {
     let (receipt, received) = oneshot::channel();
     // Order matters: this write is never abandoned, or it could arrive after its withdrawal.
@@ -152,7 +151,7 @@ async fn contend<C: Client>(
                 Some(wait) => requester.client.sleep(wait).await,
                 None => pending().await,
             }
-            Ok(Outcome::TimedOut)
+            Ok(AcquireResult::TimedOut)
         };
         let waiting = first(entry.wait(&requester), time_is_over);
         let gone = async {
@@ -164,17 +163,17 @@ async fn contend<C: Client>(
     let withdrawal = entry.withdrawal();
     let result = match result {
         // Delete the key before replying, because the reply tells the caller that it has no claim.
-        Some(Ok(Outcome::TimedOut)) => {
+        Some(Ok(AcquireResult::TimedOut)) => {
             Some(requester.run(&withdrawal).await.map(|done| match done.responses.first() {
                 // The key became the oldest just in time, so the withdrawal has kept it.
                 Some(OpResponse::Txn(it)) if it.succeeded => entry.held_at(done.revision),
-                _ => Outcome::TimedOut,
+                _ => AcquireResult::TimedOut,
             }))
         }
         result => result,
     };
     match result {
-        Some(Ok(end @ (Outcome::Lost | Outcome::TimedOut))) => {
+        Some(Ok(end @ (AcquireResult::Lost | AcquireResult::TimedOut))) => {
             return drop(asker.send((Ok(end), receipt)));
         }
         Some(result) => {
@@ -223,12 +222,15 @@ impl QueueEntry {
         Ok((Self { name: claim.name.clone(), key, token, written }, is_first))
     }
 
-    fn held_at(&self, revision: i64) -> Outcome {
-        Outcome::Held(HeldLock { key: self.key.clone(), token: self.token, revision })
+    fn held_at(&self, revision: i64) -> AcquireResult {
+        AcquireResult::Held(HeldLock { key: self.key.clone(), token: self.token, revision })
     }
 
     /// Waits until no older key is left. The same read checks that this claim's key still exists.
-    async fn wait(&self, requester: &RetryingClient<impl Client>) -> Result<Outcome, Failure> {
+    async fn wait(
+        &self,
+        requester: &RetryingClient<impl Client>,
+    ) -> Result<AcquireResult, Failure> {
         let before = RangeRequest {
             keys_only: true,
             sort_order: SortOrder::Descend,
@@ -241,7 +243,7 @@ impl QueueEntry {
         loop {
             let mut seen = requester.run(&look).await?;
             if !seen.succeeded {
-                return Ok(Outcome::Lost);
+                return Ok(AcquireResult::Lost);
             }
             let Some(before) = last_key(&mut seen)? else { return Ok(self.held_at(seen.revision)) };
             let own = deletion(client, self.key.clone(), seen.revision);

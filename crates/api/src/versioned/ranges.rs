@@ -9,12 +9,12 @@ use super::KeyRange;
 
 /// A union of key ranges. Overlapping and adjacent ranges are merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ranges(BTreeMap<Bytes, End>);
+pub struct RangeSet(BTreeMap<Bytes, RangeEnd>);
 
 /// The first key after a range, unless the range has no end.
-type End = Option<Bytes>;
+type RangeEnd = Option<Bytes>;
 
-impl FromIterator<KeyRange> for Ranges {
+impl FromIterator<KeyRange> for RangeSet {
     fn from_iter<I: IntoIterator<Item = KeyRange>>(ranges: I) -> Self {
         let mut union = Self::default();
         for range in ranges {
@@ -24,7 +24,7 @@ impl FromIterator<KeyRange> for Ranges {
     }
 }
 
-impl Ranges {
+impl RangeSet {
     /// Adds the keys of `range`, in amortized logarithmic time.
     pub fn insert(&mut self, range: &KeyRange) {
         if range.is_empty() {
@@ -44,12 +44,12 @@ impl Ranges {
     }
 
     /// Returns the last range that starts at or before `key`. `None` is above all keys.
-    fn last_up_to(&self, key: Option<&[u8]>) -> Option<(&Bytes, &End)> {
+    fn last_up_to(&self, key: Option<&[u8]>) -> Option<(&Bytes, &RangeEnd)> {
         let upper = key.map_or(Bound::Unbounded, Bound::Included);
         self.0.range::<[u8], _>((Bound::Unbounded, upper)).next_back()
     }
 
-    fn span_of(&self, key: &[u8]) -> Option<(&Bytes, &End)> {
+    fn span_of(&self, key: &[u8]) -> Option<(&Bytes, &RangeEnd)> {
         self.last_up_to(Some(key)).filter(|(_, end)| end.as_deref().is_none_or(|end| key < end))
     }
 
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_new_range_absorbs_every_range_that_it_touches() {
-        let mut union = Ranges::from_iter(["a", "c", "e", "g", "i"].map(KeyRange::prefix));
+        let mut union = RangeSet::from_iter(["a", "c", "e", "g", "i"].map(KeyRange::prefix));
         union.insert(&KeyRange { key: "d".into(), range_end: "g".into() });
         let merged = KeyRange { key: "c".into(), range_end: "h".into() };
         let expected = [KeyRange::prefix("a"), merged, KeyRange::prefix("i")];
@@ -101,8 +101,8 @@ mod tests {
         let keys =
             Vec::from_iter(names.into_iter().flat_map(|it| [it.to_owned(), format!("{it}\0")]));
         for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
-            let union = Ranges::from_iter([one.clone(), other.clone()]);
-            assert_eq!(Ranges::from_iter(union.iter()), union);
+            let union = RangeSet::from_iter([one.clone(), other.clone()]);
+            assert_eq!(RangeSet::from_iter(union.iter()), union);
             for asked in all.iter().filter(|asked| !asked.is_empty()) {
                 let mut within = keys.iter().map(String::as_bytes).filter(|it| asked.contains(it));
                 let expected = within.all(|key| one.contains(key) || other.contains(key));

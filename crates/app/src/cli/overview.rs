@@ -37,11 +37,11 @@ pub(super) fn template(commands: &[Command]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{TreePurpose, tree};
+    use crate::cli::{ClapTreeMode, tree};
 
     #[test]
     fn every_command_is_listed_under_one_task_and_fits_on_a_line() {
-        let mut root = tree(TreePurpose::Parse);
+        let mut root = tree(ClapTreeMode::Parse);
         let help = root.render_help().to_string();
         assert!(help.contains("\n\nData commands:\n  get "), "{help}");
         assert!(help.lines().all(|line| line.len() <= 100), "{help}");

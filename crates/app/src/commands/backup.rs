@@ -25,7 +25,7 @@ use quorate_api::size;
 use quorate_backup::archive::RecoveryPoint;
 use quorate_backup::s3::Location;
 use quorate_backup::{File, Name};
-use quorate_client::http::Server;
+use quorate_client::http::NodeEndpoint;
 use quorate_client::progress::{self, Progress, Unit};
 use quorate_client::shown::for_shell;
 use quorate_env::Env;
@@ -36,8 +36,8 @@ use quorate_offline::backup::{
 };
 use serde_json::{Value, json};
 
-use self::download::Source;
-use self::input::{ClusterChoice, Input};
+use self::download::SourceNode;
+use self::input::{BackupInput, ClusterChoice};
 use self::keys::KeyCounter;
 use self::place::{BackupLocation, failed};
 use self::upload::{Target, is_unread};
@@ -47,7 +47,7 @@ use crate::flags::{BACKUP_CREATE, BACKUP_LIST, BACKUP_RESTORE, BACKUP_VERIFY};
 use crate::output::{self, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, path, tls, tool};
-use crate::stop::{self, Shutdown};
+use crate::stop::{self, ShutdownFlag};
 
 /// The cache of the disk engine during a restore. It can be small, because nothing is read again.
 const CACHE_BYTES: u64 = 1024 * 1024;
@@ -110,10 +110,13 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let stale = layers
         .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
     let (env, executor) = (tls::env(&layers)?, Executor::new()?);
-    let server = executor.run(Server::first_of(&env, &addrs, tool::login(&layers)?));
+    let server = executor.run(NodeEndpoint::first_of(&env, &addrs, tool::login(&layers)?));
     let server = server.map_err(Failure::unanswered)?;
-    let source =
-        Source { net: Arc::clone(&env.net), server: server.clone(), stale: stale.unwrap_or(false) };
+    let source = SourceNode {
+        net: Arc::clone(&env.net),
+        server: server.clone(),
+        stale: stale.unwrap_or(false),
+    };
     // Only the backup's header has the cluster ID, and the log index for the file name.
     let begin = || source.clone().begin().with_header().map_err(Failure::other);
     let (begun, target) = if target.holds_files(&layers)? {
@@ -126,10 +129,10 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     } else {
         (None, target)
     };
-    let fetch = |sink: &mut dyn Write, stop: Option<&Shutdown>| {
+    let fetch = |sink: &mut dyn Write, stop: Option<&ShutdownFlag>| {
         let transfer = begun.unwrap_or_else(|| source.begin());
         transfer
-            .write_to(sink, &keys, &|| stop.is_some_and(Shutdown::is_asked))
+            .write_to(sink, &keys, &|| stop.is_some_and(ShutdownFlag::is_asked))
             .map_err(Failure::other)
     };
     // Handle signals, so that an incomplete backup is removed before the command exits.
@@ -225,7 +228,7 @@ fn unusable(name: &str, error: &RestoreError) -> Failure {
     Failure::other(format!("{name}: {error}"))
 }
 
-fn facts(backup: &Input, verified: &VerifiedBackup) -> Vec<(&'static str, Value)> {
+fn facts(backup: &BackupInput, verified: &VerifiedBackup) -> Vec<(&'static str, Value)> {
     let header = verified.header;
     let facts = [
         ("file", backup.name.clone().into()),
@@ -245,7 +248,7 @@ fn facts(backup: &Input, verified: &VerifiedBackup) -> Vec<(&'static str, Value)
 }
 
 /// Reads the whole backup, and checks that it is complete.
-fn checked(backup: &Input) -> Result<VerifiedBackup, Failure> {
+fn checked(backup: &BackupInput) -> Result<VerifiedBackup, Failure> {
     let read = || {
         let (mut progress, bytes) = (Progress::new(), backup.bytes());
         let mut tell = |done| progress.show("checked", Unit::Bytes, done, bytes);
@@ -272,7 +275,7 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         return replay::verify(&layers, json, out);
     }
     state::refuse(&layers, &["since", "cluster"], "this flag requires --replay")?;
-    let backup = Input::of(&layers, "file", ClusterChoice::OfAll)?;
+    let backup = BackupInput::of(&layers, "file", ClusterChoice::OfAll)?;
     let verified = checked(&backup)?;
     show(&facts(&backup, &verified), json, out)
 }
@@ -341,7 +344,7 @@ fn restore_newest(
     (dir, json): (&str, bool),
     node: NewNode<'_>,
 ) -> Result<RestoreOutput, Failure> {
-    let backup = Input::of(layers, "file", ClusterChoice::OfOneCluster)?;
+    let backup = BackupInput::of(layers, "file", ClusterChoice::OfOneCluster)?;
     keys::warn_of_loss(layers, &backup, dir);
     if spans::is_outdated(&backup)? {
         progress::say(&format!(

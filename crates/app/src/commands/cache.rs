@@ -15,7 +15,7 @@ use crate::commands::prefixes::{preview, selected};
 use crate::commands::shard::changes::shard_map;
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::tool;
@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// # Errors
 /// No node responds, or the change is rejected or not confirmed.
 pub(crate) fn run(
-    table: &'static CommandTable,
+    table: &'static CommandSpec,
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
-use quorate_client::http::{self, Cluster, Server};
+use quorate_client::http::{self, Cluster, NodeEndpoint};
 use quorate_client::report::next_of;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use self::answers::{QueryFailure, Responses, Scope};
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{live, tool};
@@ -32,7 +32,7 @@ const OLDER: &str = "the node at --addr is too old to support this command; conn
 /// The cluster members, and the node that forwards requests to them.
 struct Members {
     cluster: Cluster,
-    through: Server,
+    through: NodeEndpoint,
     /// The name and the request timeout of each member.
     all: Vec<(String, Duration)>,
     /// The version of a cluster-wide change, for each member that supports such changes.
@@ -44,7 +44,7 @@ struct Members {
 /// # Errors
 /// No node responds, or a change is rejected or has not reached all members.
 pub(crate) fn run(
-    table: &'static CommandTable,
+    table: &'static CommandSpec,
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::commands::destination::within;
 use crate::failure::Failure;
 use crate::flags::connection::SAVE;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers, items, truth};
 use crate::settings::tool::saved;
@@ -27,7 +27,7 @@ const PER_PROCESS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc"];
 /// # Errors
 /// The connection fails, or the file cannot be accessed.
 pub(crate) fn run(
-    table: &'static CommandTable,
+    table: &'static CommandSpec,
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {

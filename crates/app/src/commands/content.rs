@@ -5,10 +5,10 @@
 mod page;
 
 use quorate_api::Kind;
-use quorate_cluster::content::{Content, Coverage, alternatives};
+use quorate_cluster::content::{Content, ToolSupport, alternatives};
 
 use super::{export, import};
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::flags::{BACKUP_CREATE, BACKUP_RESTORE, EXPORT, IMPORT};
 
 /// Returns the command that shows `content`, between backticks.
@@ -38,7 +38,7 @@ pub(crate) fn command_that_shows(content: Content) -> &'static str {
 }
 
 /// Returns whether a cluster that is restored from a backup has `content`.
-fn backup_coverage(content: Content) -> Coverage {
+fn backup_coverage(content: Content) -> ToolSupport {
     match content {
         // A backup copies the stored records without interpreting their data types.
         Content::Keys(_)
@@ -53,18 +53,18 @@ fn backup_coverage(content: Content) -> Coverage {
         | Content::Quotas
         | Content::ReplicatedSettings
         | Content::MemberPolicy
-        | Content::ShardLayout => Coverage::Included,
-        Content::NodeSettings | Content::Members => Coverage::Omitted,
+        | Content::ShardLayout => ToolSupport::Included,
+        Content::NodeSettings | Content::Members => ToolSupport::Omitted,
     }
 }
 
 /// Names the content that a tool omits, for a negative sentence.
-pub(crate) fn omitted_by(coverage: fn(Content) -> Coverage) -> String {
-    alternatives(|content| coverage(content) == Coverage::Omitted)
+pub(crate) fn omitted_by(coverage: fn(Content) -> ToolSupport) -> String {
+    alternatives(|content| coverage(content) == ToolSupport::Omitted)
 }
 
 /// Returns the paragraph of the long help that names the content which the command omits.
-pub(crate) fn help(table: &CommandTable) -> Option<String> {
+pub(crate) fn help(table: &CommandSpec) -> Option<String> {
     if [BACKUP_CREATE.name, BACKUP_RESTORE.name].contains(&table.name) {
         Some(format!("A backup does not restore {}.", omitted_by(backup_coverage)))
     } else if table.name == EXPORT.name {

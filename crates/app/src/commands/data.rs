@@ -100,7 +100,7 @@ pub(crate) fn set(flags: Layer) -> Result<(), Failure> {
     let input = || standard_input("specify a VALUE, or provide the value on standard input");
     let value = || words(&layers, "value")?.pop().map_or_else(input, Ok);
     if is_versioned(&layers)? {
-        let lease = versioned::Lease::of(&layers)?;
+        let lease = versioned::LeaseChoice::of(&layers)?;
         return versioned::set(&mut nodes, Put::new(key, value()?), &lease);
     }
     let ttl = layers.parse("ttl", |text| {

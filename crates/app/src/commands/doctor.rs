@@ -15,7 +15,7 @@ use quorate_client::advice;
 use quorate_client::cause::ConnectionFailure;
 use quorate_client::report::{self, Report};
 use quorate_cluster::doctor::rules::{self, judged_fsync, leader, voters};
-use quorate_cluster::doctor::{Finding, State};
+use quorate_cluster::doctor::{Finding, Severity};
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
@@ -64,7 +64,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             } else {
                 "start the node, or connect to another node with --addr"
             };
-            vec![Finding::new("cluster", State::Wrong, advice::on_tls(text.clone()), remedy)]
+            vec![Finding::new("cluster", Severity::Wrong, advice::on_tls(text.clone()), remedy)]
         }
     };
     findings.push(open_files());
@@ -76,7 +76,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         finding.advice = advice.completed(&finding.advice);
     }
     show(&findings, output, out)?;
-    let wrong = findings.iter().filter(|finding| finding.state == State::Wrong).count();
+    let wrong = findings.iter().filter(|finding| finding.state == Severity::Wrong).count();
     match wrong {
         0 => Ok(()),
         1 => Err(Failure::Other("1 check failed".to_owned())),
@@ -221,7 +221,7 @@ fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
         if is_loopback && from.members.iter().any(|it| it.node == met.node && it.silent_ms == 0) {
             let found = format!("not checked: {id} serves clients only on its own host");
             let advice = "run `quorate doctor` on each host";
-            return Some(Finding::new(&format!("{id} answers"), State::Advice, found, advice));
+            return Some(Finding::new(&format!("{id} answers"), Severity::Advice, found, advice));
         }
         let advice = format!("if {id} is permanently lost, run `quorate member remove {id}`");
         ("is a different member of this cluster".to_owned(), advice)
@@ -229,7 +229,7 @@ fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
         return None;
     };
     let found = format!("no: the node at {} is called {} and {found}", met.addr, report.id);
-    Some(Finding::new(&format!("{id} answers"), State::Wrong, found, advice))
+    Some(Finding::new(&format!("{id} answers"), Severity::Wrong, found, advice))
 }
 
 fn answers(met: &MemberReport) -> Finding {
@@ -237,7 +237,7 @@ fn answers(met: &MemberReport) -> Finding {
         Ok(report) => rules::answers(&met.id, &met.addr, report),
         Err(text) => Finding::new(
             &format!("{} answers", met.id),
-            State::Wrong,
+            Severity::Wrong,
             advice::on_tls(text.clone()),
             "check that the node is running, and that its --advertise address is reachable from \
              this host",
@@ -259,7 +259,7 @@ fn disk(dir: &Path) -> Vec<Finding> {
     let measured = match measure(dir) {
         Ok(_) if quorate::env::real::env().disk.is_in_memory(dir) => Finding::new(
             &what,
-            State::Advice,
+            Severity::Advice,
             "the directory is on an in-memory file system".to_owned(),
             "a power failure would erase this data; use a directory on persistent storage",
         ),
@@ -274,7 +274,7 @@ fn disk(dir: &Path) -> Vec<Finding> {
             judged_fsync(&what, us, format!("p50 {p50}, p99 {p99} ({SYNCS} writes of 4 KiB)"))
         }
         Err(error) => {
-            Finding::new(&what, State::Wrong, error.to_string(), "specify a writable directory")
+            Finding::new(&what, Severity::Wrong, error.to_string(), "specify a writable directory")
         }
     };
     let mut findings = vec![measured];
@@ -336,10 +336,10 @@ mod tests {
         }
     }
 
-    fn states(findings: &[Finding]) -> Vec<(&str, State)> {
+    fn states(findings: &[Finding]) -> Vec<(&str, Severity)> {
         findings
             .iter()
-            .filter(|it| it.state != State::Well)
+            .filter(|it| it.state != Severity::Well)
             .map(|it| (it.what.as_str(), it.state))
             .collect()
     }
@@ -348,7 +348,7 @@ mod tests {
     fn replacing_a_voter_is_not_advised_without_a_majority() {
         let text = TEXT.replace("lag=2,alive=1", "lag=2,alive=0").replace("voter=0", "voter=1");
         let finding = voters(&Report::parse(&text).unwrap());
-        assert_eq!(finding.state, State::Wrong);
+        assert_eq!(finding.state, Severity::Wrong);
         assert!(finding.advice.contains("quorate recover"), "{finding:?}");
         assert!(!finding.advice.contains("replace"), "{finding:?}");
     }
@@ -370,7 +370,7 @@ mod tests {
         let report = Report { id: "n4".to_owned(), waits_for, ..Report::default() };
         let findings = cluster(&report, &[]);
         let [only] = findings.as_slice() else { panic!("{findings:?}") };
-        assert_eq!(only.state, State::Wrong);
+        assert_eq!(only.state, Severity::Wrong);
         assert_eq!(
             only.found,
             "n4 is in no cluster yet, and is waiting: 2 of 3 nodes found: n1, n4"
@@ -381,7 +381,10 @@ mod tests {
     fn a_member_that_knows_no_members_yet_is_judged_by_its_own_report() {
         let report = Report { members: Vec::new(), holds_expiry: true, ..report() };
         let findings = cluster(&report, &[]);
-        assert_eq!(states(&findings), ["voters", "clocks", "import"].map(|it| (it, State::Advice)));
+        assert_eq!(
+            states(&findings),
+            ["voters", "clocks", "import"].map(|it| (it, Severity::Advice))
+        );
     }
 
     #[test]
@@ -394,7 +397,7 @@ mod tests {
     fn a_cluster_without_backups_gets_advice_which_does_not_change_the_exit_code() {
         let report = Report { backup: None, ..report() };
         let findings = cluster(&report, &[met(&report, 0), met(&report, 20)]);
-        assert_eq!(states(&findings), [("backups", State::Advice)]);
+        assert_eq!(states(&findings), [("backups", Severity::Advice)]);
     }
 
     #[test]
@@ -413,13 +416,13 @@ mod tests {
             MemberReport { report: Err("refused".to_owned()), ahead_ms: None, ..met(&newer, 0) };
         let findings = cluster(&report, &[met(&report, 0), met(&newer, 7_000), lost]);
         for expected in [
-            ("voters", State::Wrong),
-            ("n2 answers", State::Wrong),
-            ("links", State::Wrong),
-            ("clocks", State::Wrong),
-            ("versions", State::Advice),
-            ("n1 disk", State::Advice),
-            ("n1 memory", State::Advice),
+            ("voters", Severity::Wrong),
+            ("n2 answers", Severity::Wrong),
+            ("links", Severity::Wrong),
+            ("clocks", Severity::Wrong),
+            ("versions", Severity::Advice),
+            ("n1 disk", Severity::Advice),
+            ("n1 memory", Severity::Advice),
         ] {
             assert!(states(&findings).contains(&expected), "{expected:?} of {findings:#?}");
         }
@@ -430,9 +433,9 @@ mod tests {
     #[test]
     fn a_running_member_on_the_loopback_address_of_another_host_is_no_problem() {
         for (addr, silent_ms, expected) in [
-            ("127.0.0.1:6379", 0, State::Advice),
-            ("127.0.0.1:6379", 5_000, State::Wrong),
-            ("10.0.0.1:6379", 0, State::Wrong),
+            ("127.0.0.1:6379", 0, Severity::Advice),
+            ("127.0.0.1:6379", 5_000, Severity::Wrong),
+            ("10.0.0.1:6379", 0, Severity::Wrong),
         ] {
             let mut report = report();
             let other = report.members.iter_mut().find(|it| it.id == "n2").unwrap();
@@ -461,8 +464,8 @@ mod tests {
         let alarms = Report::parse(&format!("{TEXT}\nalarm_new_kind:it is so\nadvice_new_kind:do"));
         let report = Report { alarms: alarms.unwrap().alarms, ..report() };
         let findings = cluster(&report, &[met(&report, 0), met(&report, 0)]);
-        assert_eq!(states(&findings), [("writes", State::Wrong)]);
-        assert!(findings.contains(&Finding::new("writes", State::Wrong, "it is so", "do")));
+        assert_eq!(states(&findings), [("writes", Severity::Wrong)]);
+        assert!(findings.contains(&Finding::new("writes", Severity::Wrong, "it is so", "do")));
     }
 
     #[test]
@@ -472,6 +475,6 @@ mod tests {
         assert!(findings[0].found.contains("p99"), "{findings:?}");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         let findings = disk(&dir.path().join("nowhere"));
-        assert_eq!(findings[0].state, State::Wrong);
+        assert_eq!(findings[0].state, Severity::Wrong);
     }
 }

@@ -6,17 +6,17 @@ use std::io::{self, BufReader, Read, Write};
 
 use quorate_api::Kind;
 use quorate_api::backup::{ExportOptions, Target};
-use quorate_client::Nodes;
+use quorate_client::FailoverList;
 use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{Progress, Unit, say};
 use quorate_client::redis::connection::{Connection, Endpoint, encoded};
 use quorate_client::redis::transfer::Transfer;
-use quorate_cluster::content::{Content, Coverage};
+use quorate_cluster::content::{Content, ToolSupport};
 use quorate_env::mux::Protocol;
-use quorate_rdb::{Cause, Item, Piece, Reader};
+use quorate_rdb::{Cause, Item, Reader, ValuePiece};
 use quorate_resp::Value;
 
-use self::servers::Servers;
+use self::servers::CompatibleServers;
 use crate::commands::content::omitted_by;
 use crate::commands::destination;
 use crate::failure::Failure;
@@ -34,7 +34,7 @@ const APPEND_ONLY_NOTE: &str = "a server with `appendonly yes` ignores this file
 #[derive(Default)]
 struct ExportSummary {
     version: String,
-    servers: Servers,
+    servers: CompatibleServers,
     keys: u64,
     libraries: u64,
     bytes: u64,
@@ -42,8 +42,9 @@ struct ExportSummary {
     left_out: Option<u64>,
 }
 
-/// Returns whether an RDB file contains `content`. [`Servers`] checks which servers load each type.
-pub(crate) fn coverage(content: Content) -> Coverage {
+/// Returns whether an RDB file contains `content`. [`CompatibleServers`] checks which servers load
+/// each type.
+pub(crate) fn coverage(content: Content) -> ToolSupport {
     match content {
         Content::Keys(
             Kind::String
@@ -54,7 +55,7 @@ pub(crate) fn coverage(content: Content) -> Coverage {
             | Kind::Stream
             | Kind::Json,
         )
-        | Content::Functions => Coverage::Included,
+        | Content::Functions => ToolSupport::Included,
         Content::VersionedKeys
         | Content::Leases
         | Content::SearchIndexes
@@ -67,7 +68,7 @@ pub(crate) fn coverage(content: Content) -> Coverage {
         | Content::NodeSettings
         | Content::Members
         | Content::MemberPolicy
-        | Content::ShardLayout => Coverage::Omitted,
+        | Content::ShardLayout => ToolSupport::Omitted,
     }
 }
 
@@ -81,7 +82,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let targets = Target::ALL.map(|target| (target.name(), target));
     let target = layers.parse("for", |text| settings::choice(text, &targets))?.unwrap_or_default();
     let consistency = if layers.is_on("stale")? { "STALE" } else { "LINEARIZABLE" };
-    let (way_in, nodes) = (tool::way_in(&layers)?, Nodes::new(tool::addrs(&layers)?));
+    let (way_in, nodes) = (tool::way_in(&layers)?, FailoverList::new(tool::addrs(&layers)?));
     let written = destination::write(&name, "an export", out, |sink| {
         let asked = nodes.on_any_blocking(|addr| {
             ask(&way_in.at(addr), target, consistency).map_err(|halt| halt.to_string()).into()
@@ -175,7 +176,8 @@ fn is_broken_off(read: &Result<ExportSummary, quorate_rdb::Error>) -> bool {
 /// Parses the export. Stops early once no target server could load the file.
 fn read(input: &mut TeeReader<'_>, target: Target) -> Result<ExportSummary, quorate_rdb::Error> {
     let mut reader = Reader::new(BufReader::new(input))?;
-    let (version, servers) = (reader.version().to_string(), Servers::of(reader.version(), target));
+    let (version, servers) =
+        (reader.version().to_string(), CompatibleServers::of(reader.version(), target));
     let mut contents = ExportSummary { version, servers, ..ExportSummary::default() };
     while !contents.servers.are_none()
         && let Some(item) = reader.next_item()?
@@ -185,7 +187,7 @@ fn read(input: &mut TeeReader<'_>, target: Target) -> Result<ExportSummary, quor
                 contents.keys += 1;
                 contents.servers.key(&key);
                 while let Some(piece) = reader.next_piece()? {
-                    if let Piece::Entries(entries) = piece {
+                    if let ValuePiece::Entries(entries) = piece {
                         contents.servers.entries(&key, &entries);
                     }
                 }

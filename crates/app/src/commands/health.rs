@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use quorate_client::http::Server;
+use quorate_client::http::NodeEndpoint;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::Value;
@@ -29,7 +29,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
     let server =
-        executor.run(Server::first_of(&env, &addrs, login)).map_err(Failure::unanswered)?;
+        executor.run(NodeEndpoint::first_of(&env, &addrs, login)).map_err(Failure::unanswered)?;
     let asked = executor
         .run(async { tokio::time::timeout(PATIENCE, server.ask(&env, line, &Value::Null)).await });
     match asked {

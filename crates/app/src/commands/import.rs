@@ -29,7 +29,7 @@ use crate::flags::IMPORT;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers, Source, items};
 use crate::settings::{path, secret, tool};
-use crate::stop::{self, Shutdown};
+use crate::stop::{self, ShutdownFlag};
 
 /// The flags with which an import destroys data in the cluster, and their effects.
 const DESTRUCTIVE_FLAGS: [(&str, &str); 3] = [
@@ -89,7 +89,7 @@ fn has_cluster(options: &Options) -> bool {
 /// Imports from Redis, Valkey or etcd, or checks the source, and prints the report.
 fn import(
     options: Options,
-    stop: &Shutdown,
+    stop: &ShutdownFlag,
     as_json: bool,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -137,7 +137,7 @@ fn confirm(layers: &Layers) -> Result<(), Failure> {
     Ok(())
 }
 
-fn on_signals() -> Result<Shutdown, Failure> {
+fn on_signals() -> Result<ShutdownFlag, Failure> {
     let stop = stop::on_signals(false, None);
     stop.map_err(|error| Failure::other(format!("can't install signal handlers: {error}")))
 }

@@ -12,7 +12,7 @@ use quorate_offline::inspect::{self, InspectError, Member, Owner};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::flags::{INSPECT_ENGINE, INSPECT_LOG, INSPECT_SNAPSHOT};
 use crate::output::{self, moment, table};
 use crate::settings::layers::{Layer, Layers};
@@ -29,7 +29,7 @@ struct InspectOptions {
     layers: Layers,
 }
 
-fn question(table: &'static CommandTable, flags: Layer) -> Result<InspectOptions, Failure> {
+fn question(table: &'static CommandSpec, flags: Layer) -> Result<InspectOptions, Failure> {
     let env = Layer::of_env(table, |name| std::env::var_os(name))?;
     let layers = Layers::new(table, vec![flags, env, Layer::of_defaults(table)]);
     let words = [("table", false), ("json", true)];

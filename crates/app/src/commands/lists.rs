@@ -18,7 +18,7 @@ pub(crate) mod slowlog;
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use quorate_client::members::{Members, QueryResult};
+use quorate_client::members::{MemberConnections, QueryResult};
 use quorate_client::redis::unexpected;
 use quorate_client::shown;
 use quorate_resp::Value;
@@ -39,9 +39,9 @@ type Row = serde_json::Value;
 type Column<'a> = (&'a str, &'a str, fn(&Row) -> String);
 
 /// Returns all members, or only the member selected by `--node`.
-async fn members(layers: &Layers) -> Result<Members, Failure> {
+async fn members(layers: &Layers) -> Result<MemberConnections, Failure> {
     let (env, addrs, login) = (tls::env(layers)?, tool::addrs(layers)?, tool::login(layers)?);
-    let found = Members::find(&env, &addrs, login.as_ref()).await;
+    let found = MemberConnections::find(&env, &addrs, login.as_ref()).await;
     let mut members = found.map_err(Failure::unanswered)?;
     if let Some(given) = layers.get("node") {
         members.keep_only(given.text).map_err(Failure::Other)?;
@@ -70,13 +70,13 @@ impl ListOptions {
 }
 
 /// The rows of all members.
-struct List {
+struct MergedRows {
     rows: Vec<Row>,
     /// The members that returned no usable reply, each with the reason.
     unanswered: Vec<(String, String)>,
 }
 
-impl List {
+impl MergedRows {
     /// Collects the members' rows. `read` converts a member's name and replies to rows, or returns
     /// the reply that it can't parse.
     fn of(

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use quorate_api::{QuorumCheck, duration};
-use quorate_client::http::{EmptyResponse, Operation, Response, Server, operations};
+use quorate_client::http::{EmptyResponse, NodeEndpoint, Operation, Response, operations};
 use quorate_client::progress::{Progress, Unit};
 use quorate_cluster::documents::members::{Member, Membership};
 use quorate_cluster::documents::node::Node;
@@ -24,7 +24,7 @@ use crate::commands::shard::SHARD_VOTER;
 use crate::commands::shard::changes::{self, Poller};
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::output::advice::ConnectionFlags;
 use crate::output::table;
 use crate::output::{self, Output};
@@ -101,7 +101,7 @@ impl WaitCondition {
 /// # Errors
 /// The flags are wrong, or the cluster refuses.
 pub(crate) fn run(
-    table: &'static CommandTable,
+    table: &'static CommandSpec,
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -120,7 +120,8 @@ pub(crate) fn run(
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
     executor.run(async {
-        let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
+        let server =
+            NodeEndpoint::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
         if is_policy {
             return policy::run((&env, &server), &layers, (&advice, output), out).await;
         }
@@ -142,7 +143,7 @@ pub(crate) fn run(
 }
 
 /// The address at which the other members reach `member`.
-async fn peer_addr(env: &Env, server: &Server, member: &str) -> Result<String, Failure> {
+async fn peer_addr(env: &Env, server: &NodeEndpoint, member: &str) -> Result<String, Failure> {
     let view = server.call(env, &operations::members()).await?.document;
     let addr = &require(&view, member)?.peer_addr;
     if addr.is_empty() {
@@ -224,7 +225,7 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<MemberRequest>, F
 
 async fn carry_out(
     env: &Env,
-    server: &Server,
+    server: &NodeEndpoint,
     order: &MemberRequest,
     losing_vote: Option<&str>,
     output: Output,
@@ -360,7 +361,7 @@ async fn ask_member<T: DeserializeOwned>(
     member: &Member,
     operation: &Operation<T>,
 ) -> Option<T> {
-    let server = Server { addr: member.addr.clone(), login: watch.server.login.clone() };
+    let server = NodeEndpoint { addr: member.addr.clone(), login: watch.server.login.clone() };
     let response = server.call_within(watch.env, operation, PAUSE).await;
     response.ok().map(|response| response.document)
 }
@@ -380,7 +381,7 @@ fn as_known_to(node: Response<Node>, trouble: &str) -> Response<Membership> {
 
 async fn list(
     env: &Env,
-    server: &Server,
+    server: &NodeEndpoint,
     advice: &ConnectionFlags,
     output: Output,
     out: &mut dyn Write,
@@ -567,7 +568,7 @@ mod tests {
 
     #[test]
     fn risky_flags_and_member_names_are_never_read_from_the_environment() {
-        let member = |table: &&&CommandTable| table.name.starts_with("member ");
+        let member = |table: &&&CommandSpec| table.name.starts_with("member ");
         let tables: Vec<_> = crate::flags::COMMANDS.iter().filter(member).collect();
         assert_eq!(tables.len(), 8);
         for table in tables {

@@ -13,7 +13,7 @@ use quorate_env::real::Executor;
 
 use crate::commands::prefixes::{preview, selected};
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::output::{self, Output, table};
 use crate::settings::layers::Layer;
 use crate::settings::tool;
@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// # Errors
 /// The flags are invalid, no node responds, or the change is rejected.
 pub(crate) fn run(
-    command: &'static CommandTable,
+    command: &'static CommandSpec,
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {

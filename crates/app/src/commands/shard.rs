@@ -11,8 +11,8 @@ use std::io::Write;
 
 use quorate_api::size;
 use quorate_api::slot::SLOTS;
-use quorate_client::http::{Server, operations};
-use quorate_cluster::documents::shards::{Machine, Shard, ShardList};
+use quorate_client::http::{NodeEndpoint, operations};
+use quorate_cluster::documents::shards::{NodeStatus, Shard, ShardList};
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 
@@ -35,7 +35,8 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
     let response = executor.run(async {
-        let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
+        let server =
+            NodeEndpoint::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
         server.call(&env, &operations::shards()).await.map_err(Failure::from)
     })?;
     if output == Output::Json {
@@ -73,9 +74,9 @@ fn lines(ShardList { seen_by, shards, layout }: &ShardList) -> Vec<String> {
     [lines, notes].concat()
 }
 
-fn machines(all: &[Machine]) -> Vec<String> {
+fn machines(all: &[NodeStatus]) -> Vec<String> {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-    let row = |machine: &Machine| {
+    let row = |machine: &NodeStatus| {
         vec![
             name(&machine.id, machine.alive),
             or_dash(machine.shards.map(|count| count.to_string())),

@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::ValueEnum as _;
 use clap_complete::Shell;
 
-use crate::cli::{self, TreePurpose};
+use crate::cli::{self, ClapTreeMode};
 use crate::failure::Failure;
 use crate::flags::{COMPLETIONS, MAN};
 use crate::settings::layers::{Layer, Layers};
@@ -26,7 +26,7 @@ pub(crate) fn completions(flags: Layer, out: &mut dyn Write) -> Result<(), Failu
     let parse = |text: &str| text.parse::<Shell>().map_err(|_| known());
     let shell = layers.require("shell", parse, "specify a shell")?;
     let mut text = Vec::new();
-    clap_complete::generate(shell, &mut cli::tree(TreePurpose::Complete), "quorate", &mut text);
+    clap_complete::generate(shell, &mut cli::tree(ClapTreeMode::Complete), "quorate", &mut text);
     Ok(out.write_all(&text)?)
 }
 
@@ -38,10 +38,10 @@ pub(crate) fn man(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = Layers::new(MAN, vec![flags]);
     let dir = layers.require("dir", path::resolve, "specify a directory for the man pages")?;
     if dir == "-" {
-        return Ok(clap_mangen::Man::new(cli::tree(TreePurpose::Read)).render(out)?);
+        return Ok(clap_mangen::Man::new(cli::tree(ClapTreeMode::Read)).render(out)?);
     }
     let failed = |error: std::io::Error| Failure::other(format!("{dir}: {error}"));
     std::fs::create_dir_all(&dir).map_err(failed)?;
-    clap_mangen::generate_to(cli::tree(TreePurpose::Read), Path::new(&dir)).map_err(failed)?;
+    clap_mangen::generate_to(cli::tree(ClapTreeMode::Read), Path::new(&dir)).map_err(failed)?;
     Ok(writeln!(out, "the pages are in {dir}")?)
 }

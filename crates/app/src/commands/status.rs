@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_api::duration::{self, SECOND};
 use quorate_client::Login;
-use quorate_client::members::Members;
+use quorate_client::members::MemberConnections;
 use quorate_client::report::{Member, Report};
 use quorate_cluster::doctor::ReportedAlarm;
 use quorate_cluster::documents::policy::PolicyView;
@@ -20,7 +20,7 @@ use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::json;
 
-use self::own::Row;
+use self::own::MemberRow;
 use crate::commands::member::{add_zones, policy};
 use crate::commands::shard::SHARD_VOTER;
 use crate::commands::watch;
@@ -59,7 +59,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     if let Some(interval) = question.interval {
         return executor.run(watch::run(&env, &question, &advice, interval, out));
     }
-    let view = executor.run(View::ask(&env, &question))?;
+    let view = executor.run(StatusView::ask(&env, &question))?;
     match question.output {
         Output::Table => writeln!(out, "{}", advice.completed(&view.lines().join("\n")))?,
         Output::Json => writeln!(out, "{:#}", view.json())?,
@@ -80,24 +80,24 @@ fn check(layers: &Layers) -> Result<StatusOptions, Failure> {
 
 /// The cluster status that the command displays.
 #[derive(Debug)]
-pub(crate) struct View {
+pub(crate) struct StatusView {
     /// The report of the contacted node.
     asked: Report,
     /// The leader's report, if the leader is another node and has responded.
     leader: Option<Report>,
     /// The status that each queried member reported about itself.
-    rows: Vec<Row>,
+    rows: Vec<MemberRow>,
 }
 
-impl View {
+impl StatusView {
     async fn ask(env: &Env, question: &StatusOptions) -> Result<Self, Failure> {
-        let found = Members::find(env, &question.addrs, question.login.as_ref()).await;
+        let found = MemberConnections::find(env, &question.addrs, question.login.as_ref()).await;
         let mut members = found.map_err(Failure::unanswered)?;
         let rows =
             own::ask(&mut members, question.node.as_deref()).await.map_err(Failure::Other)?;
         let asked = members.report().clone();
         let leads = |it: &&Report| it.is_leaders() && it.node == asked.leader;
-        let leader = rows.iter().filter_map(Row::report).find(leads).cloned();
+        let leader = rows.iter().filter_map(MemberRow::report).find(leads).cloned();
         Ok(Self { asked, leader, rows })
     }
 
@@ -115,7 +115,7 @@ impl View {
         members
     }
 
-    fn row_of(&self, member: &Member) -> Option<&Row> {
+    fn row_of(&self, member: &Member) -> Option<&MemberRow> {
         self.rows.iter().find(|row| row.id == member.id)
     }
 
@@ -127,7 +127,7 @@ impl View {
     /// Returns the reports of all nodes that responded. The contacted node's report may appear
     /// twice.
     fn reports(&self) -> Vec<&Report> {
-        self.rows.iter().filter_map(Row::report).chain([&self.asked]).collect()
+        self.rows.iter().filter_map(MemberRow::report).chain([&self.asked]).collect()
     }
 
     /// Formats the status as text.
@@ -155,7 +155,7 @@ impl View {
         let zones = Vec::from_iter(self.members().into_iter().map(|it| it.zone.as_str()));
         add_zones(&mut headings, &mut rows, &zones);
         lines.extend(table::lines(&headings, &rows));
-        lines.extend(self.rows.iter().filter_map(Row::silence));
+        lines.extend(self.rows.iter().filter_map(MemberRow::silence));
         lines.extend(shards::lines(&self.reports()));
         lines.extend(best.policy.iter().flat_map(|it| [String::new(), policy::line(it)]));
         lines.extend(best.restorable().into_iter().flat_map(|text| [String::new(), text]));
@@ -190,7 +190,7 @@ impl View {
         let alive = if member.alive { "yes" } else { "no" };
         let row = self.row_of(member);
         // Only a candidate's own report shows that it is a candidate.
-        let is_candidate = row.and_then(Row::report).is_some_and(|it| it.role == "candidate");
+        let is_candidate = row.and_then(MemberRow::report).is_some_and(|it| it.role == "candidate");
         let is_shard_voter = !member.voter && !shards::votes_of(member, &self.reports()).is_empty();
         let mut cells = vec![
             member.id.clone(),
@@ -207,7 +207,7 @@ impl View {
             if self.best().is_leaders() { known(member.lag) } else { "-".to_owned() },
             alive.to_owned(),
         ];
-        cells.extend(row.into_iter().flat_map(Row::cells));
+        cells.extend(row.into_iter().flat_map(MemberRow::cells));
         cells
     }
 
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_leader_shows_the_lag_of_each_member() {
-        let view = View::of(Report::parse(TEXT).unwrap());
+        let view = StatusView::of(Report::parse(TEXT).unwrap());
         assert_eq!(
             view.lines(),
             [
@@ -318,7 +318,7 @@ mod tests {
         let text = TEXT
             .replace("raft_role:leader", "raft_role:follower")
             .replace("matched=88,lag=2", "matched=0,lag=0");
-        let view = View::of(Report::parse(&text).unwrap());
+        let view = StatusView::of(Report::parse(&text).unwrap());
         assert_eq!(view.lines()[4], "n2  127.0.0.1:7401  follower  -      -       yes");
         assert!(view.json()["members"][0]["behind"].is_null());
     }
@@ -328,10 +328,11 @@ mod tests {
         let text = TEXT
             .replace("\nleader:1", "\nleader:0")
             .replace("raft_role:leader", "raft_role:candidate");
-        let view = View::of(Report::parse(&text).unwrap());
+        let view = StatusView::of(Report::parse(&text).unwrap());
         assert!(view.trouble().unwrap().contains("no leader"));
         assert!(view.lines()[0].contains("leader unknown"));
-        let shard = View::of(Report::parse(&format!("{TEXT}shard1_raft_role:candidate")).unwrap());
+        let shard =
+            StatusView::of(Report::parse(&format!("{TEXT}shard1_raft_role:candidate")).unwrap());
         assert!(shard.trouble().unwrap().starts_with("in shard 1, n1 knows of no leader"));
         let waiting = Report {
             id: "n4".to_owned(),
@@ -339,7 +340,7 @@ mod tests {
             waits_for: "2 of 3 nodes found: n1, n4".to_owned(),
             ..Report::default()
         };
-        let view = View::of(waiting);
+        let view = StatusView::of(waiting);
         assert_eq!(view.lines(), ["n4 is waiting: 2 of 3 nodes found: n1, n4"]);
         let trouble = view.trouble().unwrap();
         assert!(trouble.contains("in no cluster yet") && trouble.contains("2 of 3"), "{trouble}");

@@ -11,7 +11,7 @@ use quorate_api::acl;
 use quorate_client::progress::say;
 use quorate_client::redis::connection::{Endpoint, text};
 use quorate_client::redis::{Cluster, unexpected};
-use quorate_client::{Nodes, http, shown};
+use quorate_client::{FailoverList, http, shown};
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::{self, Executor};
@@ -23,7 +23,7 @@ use self::preset::Preset;
 use crate::commands::prefixes::{PrefixArgs, preview};
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
-use crate::flags::table::{CommandTable, REST_SEPARATOR};
+use crate::flags::table::{CommandSpec, REST_SEPARATOR};
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers, truth};
 use crate::settings::{self, secret, tool};
@@ -33,7 +33,7 @@ use crate::settings::{self, secret, tool};
 /// # Errors
 /// No node responds, or the change is invalid, rejected or not confirmed.
 pub(crate) fn run(
-    table: &'static CommandTable,
+    table: &'static CommandSpec,
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -103,7 +103,7 @@ fn show_selected_keys(layers: &Layers, nodes: &Cluster) {
     // Reuse the login, because the password file may be a pipe that can be read only once.
     let Endpoint { addr, net, login, .. } = nodes.endpoint();
     let env = Env { net, ..real::env() };
-    let cluster = http::Cluster { env, nodes: Nodes::new(vec![addr]), login };
+    let cluster = http::Cluster { env, nodes: FailoverList::new(vec![addr]), login };
     match Executor::new() {
         Ok(executor) => preview::say(&executor.run(preview::describe(&cluster, &prefixes))),
         Err(error) => say(&format!("The selected keys could not be counted: {error}")),

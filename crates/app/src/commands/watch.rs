@@ -7,7 +7,7 @@ use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use quorate_api::size;
-use quorate_client::members::Members;
+use quorate_client::members::MemberConnections;
 use quorate_client::report::Report;
 use quorate_cluster::doctor::ReportedAlarm;
 use quorate_env::Env;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use self::plot::Plot;
 use crate::commands::status::StatusOptions;
-use crate::commands::status::own::{self, Row, SelfReport};
+use crate::commands::status::own::{self, MemberRow, SelfReport};
 use crate::commands::status::shards;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -31,7 +31,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 struct PollResult {
     /// The report that names the members.
     from: Report,
-    rows: Vec<Row>,
+    rows: Vec<MemberRow>,
     /// The rates since the round before; `None` in the first one.
     rates: Option<Rates>,
 }
@@ -107,7 +107,7 @@ pub(crate) async fn run(
 }
 
 async fn look(env: &Env, known: &[String], question: &StatusOptions) -> Result<PollResult, String> {
-    let mut members = Members::find(env, known, question.login.as_ref()).await?;
+    let mut members = MemberConnections::find(env, known, question.login.as_ref()).await?;
     let rows = own::ask(&mut members, question.node.as_deref()).await?;
     Ok(PollResult { from: members.report().clone(), rows, rates: None })
 }
@@ -145,7 +145,7 @@ fn show(
 impl PollResult {
     /// The reports of the members that have answered.
     fn reports(&self) -> impl Iterator<Item = &Report> {
-        self.rows.iter().filter_map(Row::report)
+        self.rows.iter().filter_map(MemberRow::report)
     }
 
     /// Returns how many entries exist on any member but are not yet applied by the member with
@@ -172,7 +172,7 @@ impl PollResult {
             ["ID", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "LOG", "SNAPSHOT", "FSYNC-P99"];
         let mut lines = vec![head, String::new()];
         lines.extend(table::lines(&[&heads[..], &own::HEADINGS].concat(), &rows));
-        lines.extend(self.rows.iter().filter_map(Row::silence));
+        lines.extend(self.rows.iter().filter_map(MemberRow::silence));
         lines.extend(shards::leaders(&Vec::from_iter(self.reports())));
         lines.extend(shards::changes(&Vec::from_iter(self.reports())));
         for report in self.reports() {
@@ -191,7 +191,7 @@ impl PollResult {
     }
 
     fn json(&self) -> Value {
-        let describe = |Row { id, addr, own }: &Row| match own {
+        let describe = |MemberRow { id, addr, own }: &MemberRow| match own {
             Err(why) => json!({ "id": id, "addr": addr, "trouble": why }),
             Ok(SelfReport { report: it, engine, disk_free_bytes }) => json!({
                 "id": id, "addr": addr, "role": it.role, "term": it.term, "commit": it.commit,
@@ -222,7 +222,7 @@ impl PollResult {
 }
 
 /// Returns the table cells for one member.
-fn cells(row: &Row, look: &PollResult) -> Vec<String> {
+fn cells(row: &MemberRow, look: &PollResult) -> Vec<String> {
     let figures = |it: &Report| {
         let us = it.fsync_p99_us;
         [
@@ -262,7 +262,7 @@ mod tests {
             engine: "disk".to_owned(),
             disk_free_bytes: Some(3 << 29),
         };
-        let row = |id: &str, report: Result<_, _>| Row {
+        let row = |id: &str, report: Result<_, _>| MemberRow {
             id: id.to_owned(),
             addr: format!("{id}:1"),
             own: report.map(own),
@@ -312,7 +312,9 @@ mod tests {
     fn the_writes_of_shards_on_different_machines_are_added_up() {
         let at = |second: u64| {
             let mut look = look();
-            for (Row { own, .. }, [led, lacking]) in look.rows.iter_mut().zip([[1, 2], [2, 1]]) {
+            for (MemberRow { own, .. }, [led, lacking]) in
+                look.rows.iter_mut().zip([[1, 2], [2, 1]])
+            {
                 let shards = format!(
                     "shard{led}_raft_role:leader\nshard{led}_writes:{}\n\
                      shard{lacking}_raft_role:none\nshard{lacking}_log_last_index:{led}",

@@ -22,7 +22,7 @@ use quorate_node::trace::{self, Trace};
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::sync::watch;
 
-use super::pipe::{self, Member, Message, Orders, Sample, State};
+use super::pipe::{self, ControlMessage, Member, Message, RaftState, Sample};
 use crate::failure::Failure;
 use crate::platform;
 use crate::serve::allocator;
@@ -86,22 +86,22 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop)
 }
 
-fn next_orders() -> Option<Orders> {
+fn next_orders() -> Option<ControlMessage> {
     serde_json::from_str(&io::stdin().lines().next()?.ok()?).ok()
 }
 
-fn slowdown(orders: &Orders) -> u32 {
+fn slowdown(orders: &ControlMessage) -> u32 {
     if orders.is_slow { SLOWDOWN } else { 1 }
 }
 
-fn follow_orders(orders: watch::Sender<Orders>, speed: &watch::Sender<Speed>) {
-    let follow = |next: Orders| {
+fn follow_orders(orders: watch::Sender<ControlMessage>, speed: &watch::Sender<Speed>) {
+    let follow = |next: ControlMessage| {
         speed.send_modify(|speed| speed.change(slowdown(&next)));
         orders.send_replace(next);
     };
     std::iter::from_fn(next_orders).for_each(follow);
     // The shutdown has time limits, which must not be slowed down.
-    follow(Orders::default());
+    follow(ControlMessage::default());
     // Order matters: `stops_all` must be true when the signal arrives.
     drop(orders);
     tracing::info!("standard input has ended");
@@ -111,7 +111,7 @@ fn follow_orders(orders: watch::Sender<Orders>, speed: &watch::Sender<Speed>) {
 }
 
 struct DemoHooks {
-    orders: watch::Receiver<Orders>,
+    orders: watch::Receiver<ControlMessage>,
     speed: watch::Receiver<Speed>,
     samples: mpsc::SyncSender<Vec<u8>>,
 }
@@ -142,7 +142,7 @@ impl NodeHooks for DemoHooks {
 }
 
 /// `sample` with the names of members in place of their numbers.
-fn named(sample: trace::Sample, orders: &Orders, at_us: u64) -> Sample {
+fn named(sample: trace::Sample, orders: &ControlMessage, at_us: u64) -> Sample {
     let status = &sample.status;
     let member = |node: u64| status.members.iter().find(|member| member.node == node);
     // A joining node replies to its leader before it knows any member names.
@@ -166,7 +166,7 @@ fn named(sample: trace::Sample, orders: &Orders, at_us: u64) -> Sample {
         is_voter: member.voter,
     });
     let role = if sample.is_pre_candidate { "pre-candidate" } else { status.role.as_str() };
-    let state = State {
+    let state = RaftState {
         role: role.to_owned(),
         term: status.term,
         vote: sample.vote.and_then(member).map(|member| member.id.clone()),

@@ -13,9 +13,9 @@ use rustix::process::Signal;
 
 use super::history::History;
 use super::ledger::WriteTracker;
-use super::nodes::{self, Node, Nodes, Process};
-use super::pipe::{Member, Orders, State};
-use super::plan::{NODES_MAX, Plan};
+use super::nodes::{self, Node, Nodes, ProcessState};
+use super::pipe::{ControlMessage, Member, RaftState};
+use super::plan::{DemoConfig, NODES_MAX};
 
 /// A page counts as open for this long after it has asked for the state.
 const WATCHED_TIME: Duration = Duration::from_secs(3);
@@ -48,14 +48,14 @@ pub(super) struct DemoState {
     pub(super) wants_slow: bool,
     /// The state, from INFO, of members that the demo did not start. They accept no control
     /// messages, so partitions and slow motion are unavailable while they run.
-    pub(super) foreign: BTreeMap<String, State>,
+    pub(super) foreign: BTreeMap<String, RaftState>,
     /// The last known state of each `foreign` member, kept after it stops responding. It supersedes
     /// the state reported by the demo's own process of the same name.
-    pub(super) last_foreign: BTreeMap<String, State>,
+    pub(super) last_foreign: BTreeMap<String, RaftState>,
     /// The demo's start time in Unix microseconds, which the web page uses to distinguish demo
     /// runs.
     pub(super) started_us: u64,
-    plan: Plan,
+    plan: DemoConfig,
     watched_at: Option<Instant>,
     was_slow: bool,
     has_ended: bool,
@@ -85,7 +85,7 @@ async fn look_for_foreign(env: Env, drill: SharedDemo) {
             if let Ok(report) = nodes::report(&env, &addr).await {
                 let (role, term, commit, last) =
                     (report.role, report.term, report.commit, report.log_last);
-                foreign.insert(id, State { role, term, commit, last, ..State::default() });
+                foreign.insert(id, RaftState { role, term, commit, last, ..RaftState::default() });
             }
         }
         foreign.retain(|id, _| !drill.borrow().runs(id));
@@ -102,7 +102,7 @@ pub(super) fn now_us() -> u64 {
 
 impl DemoState {
     /// Creates a drill for `nodes`, which are already running.
-    pub(super) fn new(plan: Plan, nodes: Nodes) -> Self {
+    pub(super) fn new(plan: DemoConfig, nodes: Nodes) -> Self {
         let started_us = now_us();
         Self {
             nodes,
@@ -154,7 +154,7 @@ impl DemoState {
 
     /// Names and addresses of the running nodes that believe they lead, the highest term last.
     pub(super) fn leaders(&self) -> Vec<(String, String)> {
-        let own = self.nodes.iter().filter(|node| node.process() == Process::Running);
+        let own = self.nodes.iter().filter(|node| node.process() == ProcessState::Running);
         let own = own.filter_map(|node| Some((node.state.as_ref()?, &node.id, &node.addr)));
         let foreign = self.members().iter();
         let foreign = foreign.filter_map(|it| Some((self.foreign.get(&it.id)?, &it.id, &it.addr)));
@@ -164,7 +164,7 @@ impl DemoState {
     }
 
     fn runs(&self, id: &str) -> bool {
-        self.nodes.iter().any(|node| node.id == id && node.process() != Process::Down)
+        self.nodes.iter().any(|node| node.id == id && node.process() != ProcessState::Down)
     }
 
     /// Processes the nodes' samples and exits, and sends each node its control message.
@@ -208,11 +208,11 @@ impl DemoState {
         self.nodes.iter_mut().zip(orders).for_each(|(node, orders)| node.order(&orders));
     }
 
-    fn orders(&self, number: usize) -> Orders {
+    fn orders(&self, number: usize) -> ControlMessage {
         let is_cut_off = self.nodes.iter().any(|node| node.number == number && node.is_cut_off);
         let others = self.nodes.iter().filter(|node| node.number != number);
         let unreachable = others.filter(|other| is_cut_off || other.is_cut_off);
-        Orders {
+        ControlMessage {
             is_watched: self.is_watched(),
             is_slow: self.is_slow(),
             unreachable: unreachable.map(|node| node.addr.clone()).collect(),
@@ -261,7 +261,7 @@ impl DemoState {
                 node.is_cut_off = false;
                 ("healed", "is connected again")
             }
-            Action::Restart if node.process() != Process::Down => {
+            Action::Restart if node.process() != ProcessState::Down => {
                 return Err(format!("{id} is running; kill it first"));
             }
             Action::Restart => {
@@ -315,7 +315,7 @@ impl DemoState {
         let number = number
             .ok_or("no free node name or port is left; start a new demo with another --dir")?;
         self.start_node(number)?;
-        let id = Plan::id(number);
+        let id = DemoConfig::id(number);
         self.tell("added", &id, format!("{id} starts, and asks to join the cluster"));
         Ok(())
     }
@@ -333,7 +333,7 @@ impl DemoState {
         // List reachable nodes first, because an unreachable address causes a long wait in slow
         // motion.
         let mut others: Vec<_> = self.nodes.iter().filter(|node| node.number != number).collect();
-        others.sort_by_key(|node| node.is_cut_off || node.process() != Process::Running);
+        others.sort_by_key(|node| node.is_cut_off || node.process() != ProcessState::Running);
         let addrs: Vec<_> = others.iter().map(|node| node.addr.as_str()).collect();
         let entrance =
             if addrs.is_empty() { vec![] } else { vec!["--join".into(), addrs.join(",")] };

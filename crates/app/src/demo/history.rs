@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use serde::Serialize;
 
-use super::pipe::{Member, Message, Sample, State};
+use super::pipe::{Member, Message, RaftState, Sample};
 
 const EVENTS_MAX: usize = 100;
 const MESSAGES_MAX: usize = 256;
@@ -27,7 +27,7 @@ pub(super) struct Event {
 
 /// An event or a message with its number.
 #[derive(Debug, Serialize)]
-pub(super) struct Numbered<T> {
+pub(super) struct Sequenced<T> {
     number: u64,
     #[serde(flatten)]
     item: T,
@@ -37,8 +37,8 @@ pub(super) struct Numbered<T> {
 pub(super) struct History {
     /// The most recently assigned sequence number.
     pub(super) newest: u64,
-    events: VecDeque<Numbered<Event>>,
-    messages: VecDeque<Numbered<Message>>,
+    events: VecDeque<Sequenced<Event>>,
+    messages: VecDeque<Sequenced<Message>>,
     /// The learners, according to the leader of `leader_term`.
     learners: Vec<String>,
     /// The highest term in which a node has reported that it leads.
@@ -53,7 +53,7 @@ impl History {
     }
 
     /// Records a sample from the node `id`. `before` is the state in the node's previous sample.
-    pub(super) fn record(&mut self, id: &str, before: Option<&State>, sample: &Sample) {
+    pub(super) fn record(&mut self, id: &str, before: Option<&RaftState>, sample: &Sample) {
         for message in &sample.messages {
             if let Some((kind, text)) = about_election(message)
                 && !self.repeats(id, &text)
@@ -96,22 +96,22 @@ impl History {
     }
 
     /// The events after the number `seen`.
-    pub(super) fn events(&self, seen: u64) -> Vec<&Numbered<Event>> {
+    pub(super) fn events(&self, seen: u64) -> Vec<&Sequenced<Event>> {
         self.events.iter().filter(|event| event.number > seen).collect()
     }
 
     /// The messages after the number `seen`.
-    pub(super) fn messages(&self, seen: u64) -> Vec<&Numbered<Message>> {
+    pub(super) fn messages(&self, seen: u64) -> Vec<&Sequenced<Message>> {
         self.messages.iter().filter(|message| message.number > seen).collect()
     }
 }
 
-fn push<T>(queue: &mut VecDeque<Numbered<T>>, newest: &mut u64, item: T, most: usize) {
+fn push<T>(queue: &mut VecDeque<Sequenced<T>>, newest: &mut u64, item: T, most: usize) {
     if queue.len() == most {
         queue.pop_front();
     }
     *newest += 1;
-    queue.push_back(Numbered { number: *newest, item });
+    queue.push_back(Sequenced { number: *newest, item });
 }
 
 fn about_election(message: &Message) -> Option<(&'static str, String)> {
@@ -128,7 +128,7 @@ fn about_election(message: &Message) -> Option<(&'static str, String)> {
     })
 }
 
-fn changes(id: &str, before: &State, now: &State) -> Vec<(&'static str, String)> {
+fn changes(id: &str, before: &RaftState, now: &RaftState) -> Vec<(&'static str, String)> {
     let mut changes = Vec::new();
     if before.leads() && !now.leads() {
         let text = if now.term > before.term {
@@ -167,7 +167,8 @@ mod tests {
 
     #[test]
     fn entries_count_as_replaced_only_if_their_term_has_changed() {
-        let log = |last, terms: &[u64]| State { last, terms: terms.to_vec(), ..State::default() };
+        let log =
+            |last, terms: &[u64]| RaftState { last, terms: terms.to_vec(), ..RaftState::default() };
         let told = |now| changes("n1", &log(9, &[1, 2, 2, 2]), &now).pop().map(|(_, text)| text);
         assert_eq!(told(log(10, &[2, 2, 2, 3])), None);
         assert_eq!(told(log(500, &[3, 3])), None);
@@ -196,7 +197,7 @@ mod tests {
     /// Returns a sample of a node that has `role` in `term`, and knows the member n2.
     fn sample(role: &str, term: u64, is_voter: bool) -> Sample {
         let members = vec![Member { id: "n2".to_owned(), addr: String::new(), is_voter }];
-        let state = State { role: role.to_owned(), term, members, ..State::default() };
+        let state = RaftState { role: role.to_owned(), term, members, ..RaftState::default() };
         Sample { state, ..Sample::default() }
     }
 

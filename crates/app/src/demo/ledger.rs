@@ -14,7 +14,7 @@ const TRIM_STEP: u64 = 100;
 
 /// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum WriteOutcome {
     Acknowledged,
     /// The write may have taken effect, or may take effect later.
     Unknown,
@@ -23,7 +23,7 @@ pub(super) enum Outcome {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Status {
+enum WriteStatus {
     Pending,
     Acknowledged,
     Verified,
@@ -55,7 +55,7 @@ pub(super) struct WriteTracker {
     floor: u64,
     /// Writes below this number are deleted.
     trimmed: u64,
-    writes: BTreeMap<u64, Status>,
+    writes: BTreeMap<u64, WriteStatus>,
 }
 
 impl WriteTracker {
@@ -92,27 +92,29 @@ impl WriteTracker {
         }
         self.next += 1;
         self.counts.pending += 1;
-        self.writes.insert(number, Status::Pending);
+        self.writes.insert(number, WriteStatus::Pending);
         Some(number)
     }
 
     /// Records the outcome of a write.
-    pub(super) fn end_write(&mut self, number: u64, outcome: Outcome) {
+    pub(super) fn end_write(&mut self, number: u64, outcome: WriteOutcome) {
         self.counts.pending -= 1;
         self.writes.remove(&number);
         match outcome {
-            Outcome::Acknowledged => {
+            WriteOutcome::Acknowledged => {
                 self.counts.acknowledged += 1;
-                self.writes.insert(number, Status::Acknowledged);
+                self.writes.insert(number, WriteStatus::Acknowledged);
             }
-            Outcome::Unknown => self.counts.unknown += 1,
-            Outcome::Refused => self.counts.refused += 1,
+            WriteOutcome::Unknown => self.counts.unknown += 1,
+            WriteOutcome::Refused => self.counts.refused += 1,
         }
     }
 
     /// The writes that a read which begins now must find.
     pub(super) fn expected(&self) -> Vec<u64> {
-        let is_due = |status: &Status| matches!(status, Status::Acknowledged | Status::Verified);
+        let is_due = |status: &WriteStatus| {
+            matches!(status, WriteStatus::Acknowledged | WriteStatus::Verified)
+        };
         self.writes.iter().filter(|(_, status)| is_due(status)).map(|(number, _)| *number).collect()
     }
 
@@ -120,12 +122,12 @@ impl WriteTracker {
     pub(super) fn check(&mut self, expected: &[u64], found: &BTreeSet<u64>) {
         for number in expected {
             let Some(status) = self.writes.get_mut(number) else { continue };
-            self.counts.verified -= u64::from(*status == Status::Verified);
+            self.counts.verified -= u64::from(*status == WriteStatus::Verified);
             if found.contains(number) {
-                *status = Status::Verified;
+                *status = WriteStatus::Verified;
                 self.counts.verified += 1;
             } else {
-                *status = Status::Lost;
+                *status = WriteStatus::Lost;
                 self.counts.lost += 1;
             }
         }
@@ -141,14 +143,16 @@ impl WriteTracker {
             return None;
         }
         self.counts = Counts { pending, lost_before: lost_before + lost, ..Counts::default() };
-        self.writes.retain(|_, status| *status == Status::Pending);
+        self.writes.retain(|_, status| *status == WriteStatus::Pending);
         Some(lost)
     }
 
     /// Stops checking old writes that have been read back. Returns the number below which all must
     /// be deleted, if that is due.
     pub(super) fn begin_trim(&mut self) -> Option<u64> {
-        let is_open = |status: &Status| matches!(status, Status::Pending | Status::Acknowledged);
+        let is_open = |status: &WriteStatus| {
+            matches!(status, WriteStatus::Pending | WriteStatus::Acknowledged)
+        };
         let open = self.writes.iter().find(|(_, status)| is_open(status));
         let open = open.map_or(self.next, |(number, _)| *number);
         self.floor = self.floor.max(open.min(self.next.saturating_sub(KEPT)));
@@ -166,7 +170,7 @@ impl WriteTracker {
 mod tests {
     use super::*;
 
-    fn write(write_tracker: &mut WriteTracker, outcome: Outcome) -> u64 {
+    fn write(write_tracker: &mut WriteTracker, outcome: WriteOutcome) -> u64 {
         let number = write_tracker.begin_write().unwrap();
         write_tracker.end_write(number, outcome);
         number
@@ -175,16 +179,16 @@ mod tests {
     #[test]
     fn only_acknowledged_writes_that_a_read_has_missed_are_lost() {
         let mut write_tracker = WriteTracker::new(5000);
-        let kept = write(&mut write_tracker, Outcome::Acknowledged);
-        let removed = write(&mut write_tracker, Outcome::Acknowledged);
-        write(&mut write_tracker, Outcome::Unknown);
-        write(&mut write_tracker, Outcome::Refused);
+        let kept = write(&mut write_tracker, WriteOutcome::Acknowledged);
+        let removed = write(&mut write_tracker, WriteOutcome::Acknowledged);
+        write(&mut write_tracker, WriteOutcome::Unknown);
+        write(&mut write_tracker, WriteOutcome::Refused);
         assert_eq!(write_tracker.counts.verified, 0);
         write_tracker.check(&write_tracker.expected(), &[kept, removed].into());
         assert_eq!((write_tracker.counts.verified, write_tracker.counts.lost), (2, 0));
 
         let expected = write_tracker.expected();
-        let during_the_read = write(&mut write_tracker, Outcome::Acknowledged);
+        let during_the_read = write(&mut write_tracker, WriteOutcome::Acknowledged);
         write_tracker.check(&expected, &[kept].into());
         assert_eq!((write_tracker.counts.verified, write_tracker.counts.lost), (1, 1));
         write_tracker.check(&write_tracker.expected(), &[kept, during_the_read].into());
@@ -195,11 +199,11 @@ mod tests {
     #[test]
     fn a_counter_reset_separates_old_losses_from_new_ones() {
         let mut write_tracker = WriteTracker::new(5000);
-        let kept = write(&mut write_tracker, Outcome::Acknowledged);
-        write(&mut write_tracker, Outcome::Acknowledged);
+        let kept = write(&mut write_tracker, WriteOutcome::Acknowledged);
+        write(&mut write_tracker, WriteOutcome::Acknowledged);
         assert_eq!(write_tracker.count_again(), None);
         write_tracker.check(&write_tracker.expected(), &[kept].into());
-        write(&mut write_tracker, Outcome::Acknowledged);
+        write(&mut write_tracker, WriteOutcome::Acknowledged);
         let (pending, read_under_way) =
             (write_tracker.begin_write().unwrap(), write_tracker.expected());
 
@@ -209,7 +213,7 @@ mod tests {
             write_tracker.counts,
             Counts { pending: 1, lost_before: 1, ..Counts::default() }
         );
-        write_tracker.end_write(pending, Outcome::Acknowledged);
+        write_tracker.end_write(pending, WriteOutcome::Acknowledged);
         write_tracker.check(&write_tracker.expected(), &BTreeSet::new());
         assert_eq!(write_tracker.count_again(), Some(1));
         assert_eq!(write_tracker.counts.lost_before, 2);
@@ -219,7 +223,7 @@ mod tests {
     fn the_store_stays_small_and_deleted_keys_do_not_count_as_lost() {
         let (mut write_tracker, mut store) = (WriteTracker::new(5000), BTreeSet::from([17]));
         for round in 1..=10 * KEPT {
-            store.insert(write(&mut write_tracker, Outcome::Acknowledged));
+            store.insert(write(&mut write_tracker, WriteOutcome::Acknowledged));
             if round % 50 == 0 {
                 write_tracker.check(&write_tracker.expected(), &store);
                 if let Some(floor) = write_tracker.begin_trim() {
@@ -237,7 +241,7 @@ mod tests {
     fn writing_stops_before_anything_is_deleted_unread() {
         let mut write_tracker = WriteTracker::new(5000);
         for _ in 0..2 * KEPT {
-            write(&mut write_tracker, Outcome::Acknowledged);
+            write(&mut write_tracker, WriteOutcome::Acknowledged);
         }
         assert_eq!(write_tracker.begin_trim(), Some(5000));
         assert_eq!(write_tracker.begin_write(), None);

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate_client::http::{Server, operations};
+use quorate_client::http::{NodeEndpoint, operations};
 use quorate_client::report::{self, Report};
 use quorate_cluster::documents::shards::Shard;
 use quorate_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::child;
-use super::pipe::{Orders, Pipes, Sample, State};
-use super::plan::Plan;
+use super::pipe::{ControlMessage, Pipes, RaftState, Sample};
+use super::plan::DemoConfig;
 use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::SERVE;
@@ -45,7 +45,7 @@ pub(super) struct Node {
     /// True while the node is partitioned from all other members.
     pub(super) is_cut_off: bool,
     /// The state in the most recent sample from this process.
-    pub(super) state: Option<State>,
+    pub(super) state: Option<RaftState>,
     pipes: Option<Pipes>,
     dir: PathBuf,
     log: PathBuf,
@@ -59,7 +59,7 @@ pub(super) struct Node {
 /// What a node's process is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Process {
+pub(super) enum ProcessState {
     /// The process is running.
     Running,
     /// The process was stopped by SIGSTOP.
@@ -93,12 +93,12 @@ impl Node {
     /// # Errors
     /// The process can't be started.
     pub(super) fn start(
-        plan: &Plan,
+        plan: &DemoConfig,
         number: usize,
         entrance: &[String],
-        orders: &Orders,
+        orders: &ControlMessage,
     ) -> Result<Self, Failure> {
-        let (id, addr) = (Plan::id(number), plan.addr(number));
+        let (id, addr) = (DemoConfig::id(number), plan.addr(number));
         let failed = |error: std::io::Error| Failure::Other(format!("can't start {id}: {error}"));
         let log = plan.dir.join(format!("{id}.log"));
         let log_file = OpenOptions::new().create(true).append(true).open(&log).map_err(failed)?;
@@ -142,11 +142,11 @@ impl Node {
     }
 
     /// What the process is doing. This asks the system, so it also sees signals from a terminal.
-    pub(super) fn process(&self) -> Process {
+    pub(super) fn process(&self) -> ProcessState {
         if self.has_ended {
-            return Process::Down;
+            return ProcessState::Down;
         }
-        if platform::is_paused(&self.child) { Process::Paused } else { Process::Running }
+        if platform::is_paused(&self.child) { ProcessState::Paused } else { ProcessState::Running }
     }
 
     /// Sends a signal to the process.
@@ -162,7 +162,7 @@ impl Node {
     }
 
     /// Sends the control message `orders`, unless it is unchanged.
-    pub(super) fn order(&mut self, orders: &Orders) {
+    pub(super) fn order(&mut self, orders: &ControlMessage) {
         if let Some(pipes) = &mut self.pipes {
             pipes.send(orders);
         }
@@ -208,11 +208,10 @@ impl Nodes {
     ///
     /// # Errors
     /// A process can't be started. The processes already started then exit automatically.
-    pub(super) fn start(plan: &Plan) -> Result<Self, Failure> {
-        let nodes = plan
-            .nodes
-            .iter()
-            .map(|number| Node::start(plan, *number, &plan.entrance(*number), &Orders::default()));
+    pub(super) fn start(plan: &DemoConfig) -> Result<Self, Failure> {
+        let nodes = plan.nodes.iter().map(|number| {
+            Node::start(plan, *number, &plan.entrance(*number), &ControlMessage::default())
+        });
         nodes.collect::<Result<_, _>>().map(Self)
     }
 
@@ -278,7 +277,7 @@ pub(super) async fn report(env: &Env, addr: &str) -> Result<Report, String> {
 
 /// Returns true if every shard has at least `voters` voters, according to the node at `addr`.
 pub(super) async fn vote_in_all_shards(env: &Env, addr: &str, voters: usize) -> bool {
-    let server = Server { addr: addr.to_owned(), login: None };
+    let server = NodeEndpoint { addr: addr.to_owned(), login: None };
     let has_all = |shard: &Shard| shard.members.iter().filter(|it| it.voter).count() >= voters;
     let listed = server.call_within(env, &operations::shards(), PATIENCE).await;
     listed.is_ok_and(|listed| listed.document.shards.iter().all(has_all))

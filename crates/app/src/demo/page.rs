@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::child::{LINK_DELAY, SLOWDOWN};
 use super::drill::{self, Action, DemoState, SharedDemo};
-use super::nodes::Process;
+use super::nodes::ProcessState;
 
 /// Further connections are closed at once. A browser opens up to six.
 const CONNECTIONS_MAX: usize = 64;
@@ -95,7 +95,7 @@ fn state(drill: &DemoState, seen: u64) -> Value {
             "id": node.id,
             "addr": node.addr,
             "pid": node.pid,
-            "process": if foreign.is_some() { Process::Foreign } else { node.process() },
+            "process": if foreign.is_some() { ProcessState::Foreign } else { node.process() },
             "is_cut_off": node.is_cut_off,
             "raft": drill.last_foreign.get(&node.id).or(node.state.as_ref()),
         })
@@ -108,7 +108,7 @@ fn state(drill: &DemoState, seen: u64) -> Value {
             "id": member.id,
             "addr": member.addr,
             "pid": null,
-            "process": if foreign.is_some() { Process::Foreign } else { Process::Down },
+            "process": if foreign.is_some() { ProcessState::Foreign } else { ProcessState::Down },
             "is_cut_off": false,
             "raft": drill.last_foreign.get(&member.id),
         })

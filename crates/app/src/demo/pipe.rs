@@ -13,7 +13,7 @@ const READ_BYTES_MAX: u64 = 256 * 1024;
 /// A control message that specifies a node's speed and faults. Each message contains the full
 /// state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Orders {
+pub(super) struct ControlMessage {
     /// True while the web page is open, which makes the node send samples more often.
     pub(super) is_watched: bool,
     /// Slow motion.
@@ -27,7 +27,7 @@ pub(super) struct Orders {
 pub(super) struct Sample {
     /// When it was taken, in Unix microseconds.
     pub(super) at_us: u64,
-    pub(super) state: State,
+    pub(super) state: RaftState,
     pub(super) messages: Vec<Message>,
     /// The time and term of the node's election win, if there was one.
     pub(super) elected: Option<(u64, u64)>,
@@ -35,7 +35,7 @@ pub(super) struct Sample {
 
 /// The Raft state of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct State {
+pub(super) struct RaftState {
     /// The role as INFO reports it, or `pre-candidate`.
     pub(super) role: String,
     pub(super) term: u64,
@@ -53,7 +53,7 @@ pub(super) struct State {
     pub(super) members: Vec<Member>,
 }
 
-impl State {
+impl RaftState {
     /// The term of the entry at `index`, if it is one of the newest.
     pub(super) fn term_at(&self, index: u64) -> Option<u64> {
         let behind = usize::try_from(self.last.checked_sub(index)?).ok()?;
@@ -101,7 +101,7 @@ pub(super) fn line(value: &impl Serialize) -> Vec<u8> {
 pub(super) struct Pipes {
     input: ChildStdin,
     output: ChildStdout,
-    sent: Option<Orders>,
+    sent: Option<ControlMessage>,
     unread: Vec<u8>,
 }
 
@@ -119,7 +119,7 @@ impl Pipes {
     }
 
     /// Sends `orders` unless they are unchanged. If the pipe is full, the next call tries again.
-    pub(super) fn send(&mut self, orders: &Orders) {
+    pub(super) fn send(&mut self, orders: &ControlMessage) {
         // A pipe write is atomic up to PIPE_BUF: 4 KiB on Linux, and 512 bytes on macOS.
         if self.sent.as_ref() != Some(orders) && self.input.write_all(&line(orders)).is_ok() {
             self.sent = Some(orders.clone());

@@ -27,7 +27,7 @@ const PORT_FILE: &str = "port";
 
 /// A demo to run.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct DemoConfig {
     /// The numbers of the demo's nodes, in order.
     pub(super) nodes: Vec<usize>,
     /// The directory for the nodes' data and logs.
@@ -54,7 +54,7 @@ struct DirContents {
     removed: Vec<usize>,
 }
 
-impl Plan {
+impl DemoConfig {
     /// Checks the settings in `layers`, and prepares the directory. Ports are checked first: if one
     /// is in use, nothing is changed.
     ///
@@ -237,9 +237,9 @@ fn look(dir: &Path) -> Result<DirContents, Failure> {
             dir.display()
         ))
     })?;
-    let there = (1..=NUMBER_MAX).filter(|number| dir.join(Plan::id(*number)).is_dir());
+    let there = (1..=NUMBER_MAX).filter(|number| dir.join(DemoConfig::id(*number)).is_dir());
     let (removed, nodes) =
-        there.partition(|number| inspect::was_removed(&dir.join(Plan::id(*number))));
+        there.partition(|number| inspect::was_removed(&dir.join(DemoConfig::id(*number))));
     Ok(DirContents { port: Some(port), nodes, removed })
 }
 
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn a_new_demo_is_bootstrapped_by_its_first_node() {
         let dir = tempfile::tempdir().unwrap();
-        let plan = Plan::of(&layers(&dir.path().join("demo"), &[("port", "7000")])).unwrap();
+        let plan = DemoConfig::of(&layers(&dir.path().join("demo"), &[("port", "7000")])).unwrap();
         assert!(!plan.resumes());
         assert_eq!(plan.nodes, [1, 2, 3]);
         assert_eq!(plan.entrance(1), ["--bootstrap"]);
@@ -271,17 +271,17 @@ mod tests {
     #[test]
     fn a_demo_is_resumed_on_its_ports_with_all_its_nodes() {
         let dir = tempfile::tempdir().unwrap();
-        Plan::of(&layers(dir.path(), &[("port", "7000")])).unwrap().prepare().unwrap();
+        DemoConfig::of(&layers(dir.path(), &[("port", "7000")])).unwrap().prepare().unwrap();
         for node in ["n1", "n2", "n3"] {
             std::fs::create_dir(dir.path().join(node)).unwrap();
         }
-        let again = Plan::of(&layers(dir.path(), &[])).unwrap();
+        let again = DemoConfig::of(&layers(dir.path(), &[])).unwrap();
         assert!(again.resumes());
         assert_eq!(again.port(1), 7000);
-        let refusal = |flags| Plan::of(&layers(dir.path(), flags)).unwrap_err().to_string();
+        let refusal = |flags| DemoConfig::of(&layers(dir.path(), flags)).unwrap_err().to_string();
         assert!(refusal(&[("nodes", "1")]).contains("a demo of 3 nodes"));
         std::fs::create_dir(dir.path().join("n5")).unwrap();
-        let numbers = |flags| Plan::of(&layers(dir.path(), flags)).unwrap().nodes;
+        let numbers = |flags| DemoConfig::of(&layers(dir.path(), flags)).unwrap().nodes;
         assert_eq!(numbers(&[]), [1, 2, 3, 5], "one that has joined is a part of it");
         assert_eq!(numbers(&[("nodes", "6")]), [1, 2, 3, 4, 5, 6]);
         assert!(refusal(&[("port", "19000")]).contains("starting at 7000"));
@@ -290,9 +290,9 @@ mod tests {
     #[test]
     fn a_lost_first_node_bootstraps_no_second_cluster() {
         let dir = tempfile::tempdir().unwrap();
-        Plan::of(&layers(dir.path(), &[])).unwrap().prepare().unwrap();
+        DemoConfig::of(&layers(dir.path(), &[])).unwrap().prepare().unwrap();
         std::fs::create_dir(dir.path().join("n2")).unwrap();
-        let again = Plan::of(&layers(dir.path(), &[])).unwrap();
+        let again = DemoConfig::of(&layers(dir.path(), &[])).unwrap();
         assert_eq!(again.entrance(1).first().unwrap(), "--join");
     }
 
@@ -300,7 +300,7 @@ mod tests {
     fn a_directory_with_something_else_is_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("thesis.txt"), "x").unwrap();
-        let text = Plan::make(&layers(dir.path(), &[])).unwrap_err().to_string();
+        let text = DemoConfig::make(&layers(dir.path(), &[])).unwrap_err().to_string();
         assert!(text.contains("holds no demo"), "{text}");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
@@ -311,7 +311,7 @@ mod tests {
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = taken.local_addr().unwrap().port().min(65_000).to_string();
         let layers = layers(&dir.path().join("demo"), &[("port", &port)]);
-        let text = Plan::make(&layers).unwrap_err().to_string();
+        let text = DemoConfig::make(&layers).unwrap_err().to_string();
         assert!(text.contains(&format!("port {port} on 127.0.0.1")), "{text}");
         assert!(!dir.path().join("demo").exists());
     }

@@ -11,7 +11,7 @@ use quorate_resp::Value;
 use tokio::time::sleep;
 
 use super::drill::SharedDemo;
-use super::ledger::Outcome;
+use super::ledger::WriteOutcome;
 
 /// The test writer uses the last database, so that KEYS and DBSIZE in database 0 show only the
 /// user's keys.
@@ -96,11 +96,11 @@ async fn keep_writing(env: Env, drill: SharedDemo) {
     }
 }
 
-fn outcome(reply: Result<Value, Outcome>) -> Outcome {
+fn outcome(reply: Result<Value, WriteOutcome>) -> WriteOutcome {
     match reply {
-        Ok(Value::Int(_)) => Outcome::Acknowledged,
-        Ok(Value::Error(text)) if !text.starts_with("UNKNOWN") => Outcome::Refused,
-        Ok(_) => Outcome::Unknown,
+        Ok(Value::Int(_)) => WriteOutcome::Acknowledged,
+        Ok(Value::Error(text)) if !text.starts_with("UNKNOWN") => WriteOutcome::Refused,
+        Ok(_) => WriteOutcome::Unknown,
         Err(outcome) => outcome,
     }
 }
@@ -144,10 +144,10 @@ async fn call(
     addr: &str,
     command: &[&str],
     patience: Duration,
-) -> Result<Value, Outcome> {
+) -> Result<Value, WriteOutcome> {
     call_once(env, (addr, DATABASE), command, patience).await.map_err(|why| match why {
-        CommandError::NotSent => Outcome::Refused,
-        CommandError::Unknown => Outcome::Unknown,
+        CommandError::NotSent => WriteOutcome::Refused,
+        CommandError::Unknown => WriteOutcome::Unknown,
     })
 }
 
@@ -158,9 +158,9 @@ mod tests {
     #[test]
     fn only_a_result_acknowledges_a_write() {
         let error = |text: &str| outcome(Ok(Value::Error(text.to_owned())));
-        assert_eq!(outcome(Ok(Value::Int(1))), Outcome::Acknowledged);
-        assert_eq!(error("UNKNOWN no majority has confirmed it"), Outcome::Unknown);
-        assert_eq!(error("TRYAGAIN leadership has moved"), Outcome::Refused);
-        assert_eq!(outcome(Ok(Value::Nil)), Outcome::Unknown);
+        assert_eq!(outcome(Ok(Value::Int(1))), WriteOutcome::Acknowledged);
+        assert_eq!(error("UNKNOWN no majority has confirmed it"), WriteOutcome::Unknown);
+        assert_eq!(error("TRYAGAIN leadership has moved"), WriteOutcome::Refused);
+        assert_eq!(outcome(Ok(Value::Nil)), WriteOutcome::Unknown);
     }
 }

@@ -5,7 +5,7 @@ use super::s3::S3;
 use super::shared::{
     ADDR, CONFIG, ENGINES, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Completion, Family, Flag};
+use super::table::{CommandSpec, Completion, Flag, FlagGroup};
 
 const INPUT: Flag = Flag::word(
     "file",
@@ -33,7 +33,7 @@ const PLACE: Flag = Flag::word(
 .offer(Completion::Directory)
 .optional();
 /// The flags for the node that `list` and `log` query if no backup location is given.
-const CONNECTION: Family = Family {
+const CONNECTION: FlagGroup = FlagGroup {
     heading: "Connection",
     flags: &[
         Flag::list(
@@ -76,7 +76,7 @@ pub(super) const CLUSTER: Flag = Flag::value(
 )
 .on_command_line_only();
 
-pub(super) const CREATE: CommandTable = CommandTable {
+pub(super) const CREATE: CommandSpec = CommandSpec {
     name: "backup create",
     about: "Creates a backup of a running cluster",
     after: "You can connect to any node. The backup contains every write that was acknowledged \
@@ -87,7 +87,7 @@ pub(super) const CREATE: CommandTable = CommandTable {
         The backup is verified during the download, and FILE appears only when it is complete.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::word(
@@ -122,7 +122,7 @@ pub(super) const CREATE: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const LIST: CommandTable = CommandTable {
+pub(super) const LIST: CommandSpec = CommandSpec {
     name: "backup list",
     about: "Lists the backups in a directory or in S3 with their key counts, oldest first",
     after: "The list includes only backups whose file names Quorate generated. The command reads \
@@ -131,14 +131,14 @@ pub(super) const LIST: CommandTable = CommandTable {
         point-in-time recovery.",
     env_prefix: "QUORATE_",
     families: &[
-        Family { heading: "Options", flags: &[PLACE, CONFIG_OF_LOCATION, OUTPUT] },
+        FlagGroup { heading: "Options", flags: &[PLACE, CONFIG_OF_LOCATION, OUTPUT] },
         CONNECTION,
         DECRYPTION,
         S3,
     ],
 };
 
-pub(super) const LOG: CommandTable = CommandTable {
+pub(super) const LOG: CommandSpec = CommandSpec {
     name: "backup log",
     about: "Lists the writes in a log archive, one log entry per line, oldest first",
     after: "Each line starts with the entry's index, which you can pass to `quorate backup \
@@ -148,7 +148,7 @@ pub(super) const LOG: CommandTable = CommandTable {
         by transactions and scripts. With --output json, each line is a JSON object.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 PLACE,
@@ -184,7 +184,7 @@ pub(super) const LOG: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const VERIFY: CommandTable = CommandTable {
+pub(super) const VERIFY: CommandSpec = CommandSpec {
     name: "backup verify",
     about: "Reads a whole backup and checks its integrity, as a restore would",
     after: "Without --replay, the command uses little memory regardless of the size of the \
@@ -192,8 +192,8 @@ pub(super) const VERIFY: CommandTable = CommandTable {
         Exit codes: 0 if the backup is intact, 1 if it is not.",
     env_prefix: "QUORATE_",
     families: &[
-        Family { heading: "Options", flags: &[INPUT, NODE_CONFIG, OUTPUT] },
-        Family {
+        FlagGroup { heading: "Options", flags: &[INPUT, NODE_CONFIG, OUTPUT] },
+        FlagGroup {
             heading: "Archive",
             flags: &[
                 Flag::switch(
@@ -226,7 +226,7 @@ pub(super) const VERIFY: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const RESTORE: CommandTable = CommandTable {
+pub(super) const RESTORE: CommandSpec = CommandSpec {
     name: "backup restore",
     about: "Restores a backup into a new single-node cluster, which other nodes can then join",
     after: "The command verifies the whole backup before it modifies the data directory, and then \
@@ -245,7 +245,7 @@ pub(super) const RESTORE: CommandTable = CommandTable {
         node's storage engine, and for a temporary backup next to the data directory.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 INPUT,
@@ -277,13 +277,13 @@ pub(super) const RESTORE: CommandTable = CommandTable {
                 OUTPUT,
             ],
         },
-        Family { heading: "Archive", flags: &[BEFORE, UNTIL, CLUSTER] },
+        FlagGroup { heading: "Archive", flags: &[BEFORE, UNTIL, CLUSTER] },
         DECRYPTION,
         S3,
     ],
 };
 
-pub(super) const KEYGEN: CommandTable = CommandTable {
+pub(super) const KEYGEN: CommandSpec = CommandSpec {
     name: "backup keygen",
     about: "Generates an encryption key for backups",
     after: "Pass the key file to the nodes and to the backup commands with --backup-key-file. \
@@ -291,7 +291,7 @@ pub(super) const KEYGEN: CommandTable = CommandTable {
         keys, append a new key to the file. The `age` tool can decrypt backups with the same \
         file.",
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[Flag::word("file", "FILE", "The key file to create, or - for standard output.")
             .offer(Completion::File)],

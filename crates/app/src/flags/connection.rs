@@ -3,9 +3,9 @@
 use super::shared::{
     ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Family};
+use super::table::{CommandSpec, FlagGroup};
 
-pub(crate) const SAVE: CommandTable = CommandTable {
+pub(crate) const SAVE: CommandSpec = CommandSpec {
     name: "connection save",
     about: "Tests a connection, and saves its settings as the default for other commands",
     after: "The connection is saved in ~/.config/quorate/connection.toml, or under \
@@ -14,20 +14,20 @@ pub(crate) const SAVE: CommandTable = CommandTable {
         Flags, environment variables and --config override the saved settings. If you specify an \
         address that is not in the saved list, a command uses none of the saved settings.",
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
     }],
 };
 
-pub(super) const SHOW: CommandTable = CommandTable {
+pub(super) const SHOW: CommandSpec = CommandSpec {
     name: "connection show",
     about: "Shows the saved connection",
-    families: &[Family { heading: "Options", flags: &[OUTPUT] }],
+    families: &[FlagGroup { heading: "Options", flags: &[OUTPUT] }],
     ..SAVE
 };
 
-pub(super) const FORGET: CommandTable = CommandTable {
+pub(super) const FORGET: CommandSpec = CommandSpec {
     name: "connection forget",
     about: "Deletes the saved connection",
     families: &[],

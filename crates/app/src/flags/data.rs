@@ -3,7 +3,7 @@
 use super::shared::{
     CONFIG, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
 const KEY: Flag = Flag::word("key", "KEY", "The key.");
 const VERSIONED: Flag = Flag::switch(
@@ -28,7 +28,7 @@ const QUOTED: Flag = Flag::switch(
 )
 .on_command_line_only();
 
-const CLUSTER: Family = Family {
+const CLUSTER: FlagGroup = FlagGroup {
     heading: "Connection",
     flags: &[
         REDIS_ADDR,
@@ -45,12 +45,12 @@ const CLUSTER: Family = Family {
 };
 
 /// The connection flags without `--db`, because versioned keys belong to no database.
-const VERSIONED_CLUSTER: Family = Family {
+const VERSIONED_CLUSTER: FlagGroup = FlagGroup {
     heading: CLUSTER.heading,
     flags: &[REDIS_ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
 };
 
-pub(super) const GET: CommandTable = CommandTable {
+pub(super) const GET: CommandSpec = CommandSpec {
     name: "get",
     about: "Prints the value of a key",
     after: "The key must hold a string or a JSON document. When the output is a file or a pipe, \
@@ -60,7 +60,7 @@ pub(super) const GET: CommandTable = CommandTable {
         compacted.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 KEY,
@@ -81,14 +81,14 @@ pub(super) const GET: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const SET: CommandTable = CommandTable {
+pub(super) const SET: CommandSpec = CommandSpec {
     name: "set",
     about: "Sets the value of a key",
     after: "The exit code is 0 once a majority of the voters has written the value to disk. If \
         the outcome of the write is unknown, the command reports this and does not retry.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 KEY,
@@ -120,13 +120,13 @@ pub(super) const SET: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const DEL: CommandTable = CommandTable {
+pub(super) const DEL: CommandSpec = CommandSpec {
     name: "del",
     about: "Deletes keys",
     after: "The command deletes the keys in one operation, and prints how many of them existed.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[Flag::many("key", "KEY", "The keys."), VERSIONED, PREFIX, QUOTED],
         },
@@ -134,7 +134,7 @@ pub(super) const DEL: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const KEYS: CommandTable = CommandTable {
+pub(super) const KEYS: CommandSpec = CommandSpec {
     name: "keys",
     about: "Lists keys, or finds the largest or the hottest ones",
     after: "The command fetches 1,000 keys per request, so it does not block other clients. Keys \
@@ -143,7 +143,7 @@ pub(super) const KEYS: CommandTable = CommandTable {
         revision.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::word(
@@ -177,7 +177,7 @@ pub(super) const KEYS: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const SHELL: CommandTable = CommandTable {
+pub(super) const SHELL: CommandSpec = CommandSpec {
     name: "shell",
     about: "Runs an interactive shell for Redis commands, with history and completion",
     after: "Press Tab to complete a command, or type `help COMMAND` for its documentation. The \
@@ -186,7 +186,7 @@ pub(super) const SHELL: CommandTable = CommandTable {
         exits with code 1 at the first error.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::many(
@@ -213,16 +213,16 @@ pub(super) const SHELL: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const LEASES: CommandTable = CommandTable {
+pub(super) const LEASES: CommandSpec = CommandSpec {
     name: "leases",
     about: "Lists the leases of versioned keys",
     after: "The keys attached to each lease are shown only if the user has permission to read all \
         keys. To revoke a lease and delete its keys, run `quorate shell VKV.LEASE REVOKE ID`.",
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[OUTPUT] }, VERSIONED_CLUSTER],
+    families: &[FlagGroup { heading: "Options", flags: &[OUTPUT] }, VERSIONED_CLUSTER],
 };
 
-pub(super) const LOCKS: CommandTable = CommandTable {
+pub(super) const LOCKS: CommandSpec = CommandSpec {
     name: "locks",
     about: "Lists the locks that are held, and the number of waiters for each",
     after: "The list includes locks and elections created by `quorate lock`, by etcd clients and \
@@ -230,7 +230,7 @@ pub(super) const LOCKS: CommandTable = CommandTable {
         that start with PREFIX.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::word(

@@ -1,8 +1,8 @@
 //! Defines the flags and help of `quorate demo`.
 
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "demo",
     about: "Runs a small local cluster for trying out Quorate",
     after: "Each node is a separate process. Kill a node and watch the cluster react, either in \
@@ -12,7 +12,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         Flags can also be set through environment variables, such as QUORATE_DEMO_PORT for \
         --port.",
     env_prefix: "QUORATE_DEMO_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[
             Flag::value(

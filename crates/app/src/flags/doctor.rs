@@ -3,9 +3,9 @@
 use super::shared::{
     ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "doctor",
     about: "Diagnoses problems in a cluster and on this host, and suggests fixes",
     after: "The command queries the node at --addr and all other members, and checks their \
@@ -16,7 +16,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         usage error.\n\n\
         Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[
             ADDR,

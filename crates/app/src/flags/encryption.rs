@@ -1,6 +1,6 @@
 //! Defines the flags for encrypting and decrypting backups.
 
-use super::table::{Family, Flag};
+use super::table::{Flag, FlagGroup};
 
 pub(crate) const KEY_FILE: Flag = Flag::file(
     "backup-key-file",
@@ -12,7 +12,7 @@ pub(crate) const KEY_FILE: Flag = Flag::file(
 .reloaded_on_sighup();
 
 /// The decryption flags of the commands that read backups.
-pub(super) const DECRYPTION: Family = Family {
+pub(super) const DECRYPTION: FlagGroup = FlagGroup {
     heading: "Encryption",
     flags: &[
         KEY_FILE,

@@ -3,9 +3,9 @@
 use super::shared::{
     CONFIG, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Completion, Family, Flag};
+use super::table::{CommandSpec, Completion, Flag, FlagGroup};
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "export",
     about: "Exports all keys and functions to an RDB file that Redis and Valkey can load",
     after: "You can connect to any node, and the cluster continues to serve clients during the \
@@ -14,7 +14,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         captured at a slightly different moment.\n\n\
         The data is verified during the download, and FILE appears only when it is complete.",
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[
             Flag::word("file", "FILE", "The RDB file to write, or - for standard output.")

@@ -5,7 +5,7 @@
 use quorate_api::{glob, settings};
 
 use super::COMMANDS;
-use super::table::CommandTable;
+use super::table::CommandSpec;
 
 /// Each row has a setting's names in other programs, the equivalent Quorate setting, and a hint.
 const NAMES: &[(&[&str], &str, &str)] = &[
@@ -153,7 +153,7 @@ pub(crate) fn check_ignorable(name: &str, value: &str) -> Result<(), &'static st
 
 /// Returns the flag in `table`, with any hint, that corresponds to the setting `name` of another
 /// program. Names have no leading dashes.
-pub(crate) fn instead_of(table: &CommandTable, name: &str) -> Option<String> {
+pub(crate) fn instead_of(table: &CommandSpec, name: &str) -> Option<String> {
     if let Some(definition) = settings::find_by_redis_name(name)
         && definition.name != name
     {
@@ -165,7 +165,7 @@ pub(crate) fn instead_of(table: &CommandTable, name: &str) -> Option<String> {
 }
 
 /// Returns the command that the user probably means by the first `words` of a command line.
-pub(crate) fn command_instead_of(words: &[&str]) -> Option<&'static CommandTable> {
+pub(crate) fn command_instead_of(words: &[&str]) -> Option<&'static CommandSpec> {
     let name = match words {
         ["start" | "run" | "server", ..] => "serve".to_owned(),
         [group, "delete" | "del" | "rm", ..] => format!("{group} remove"),

@@ -1,9 +1,9 @@
 //! Defines the flags and help of `quorate health`.
 
 use super::shared::{ADDR, CONFIG, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "health",
     about: "Checks the health of a node, for use as a container health check command",
     after: "By default, the command checks liveness (`GET /livez`). Restart a container only if \
@@ -13,7 +13,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         Flags can also be set through environment variables, such as QUORATE_ADDR for --addr. \
         Without an address, the command checks the node at QUORATE_HTTP_LISTEN or QUORATE_LISTEN.",
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[
             ADDR,

@@ -6,7 +6,7 @@ use super::s3::S3;
 use super::shared::{
     CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,
 };
-use super::table::{CommandTable, Completion, Family, Flag};
+use super::table::{CommandSpec, Completion, Flag, FlagGroup};
 
 const OPTIONS: &[Flag] = &[
     Flag::word(
@@ -158,7 +158,7 @@ const CLUSTER: &[Flag] = &[
     TLS_KEY,
 ];
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "import",
     about: "Imports data from Redis, Valkey, etcd or a Quorate backup into a running cluster",
     after: "From Redis or Valkey, the command copies all databases, including expiry times, \
@@ -178,12 +178,12 @@ pub(super) const TABLE: CommandTable = CommandTable {
         Exit codes: 0 if all data was imported, 1 otherwise.",
     env_prefix: "QUORATE_",
     families: &[
-        Family { heading: "Options", flags: OPTIONS },
-        Family { heading: "Key selection and renaming", flags: KEYS },
-        Family { heading: "Users", flags: USERS },
-        Family { heading: "Source connection", flags: SOURCE },
-        Family { heading: "Cluster connection", flags: CLUSTER },
-        Family { heading: "Archive", flags: &[BEFORE, UNTIL, WHOSE] },
+        FlagGroup { heading: "Options", flags: OPTIONS },
+        FlagGroup { heading: "Key selection and renaming", flags: KEYS },
+        FlagGroup { heading: "Users", flags: USERS },
+        FlagGroup { heading: "Source connection", flags: SOURCE },
+        FlagGroup { heading: "Cluster connection", flags: CLUSTER },
+        FlagGroup { heading: "Archive", flags: &[BEFORE, UNTIL, WHOSE] },
         DECRYPTION,
         S3,
     ],

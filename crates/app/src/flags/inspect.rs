@@ -1,7 +1,7 @@
 //! Defines the flags and help of `quorate inspect`.
 
 use super::shared::OUTPUT;
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
 const DATA_DIR: Flag = Flag::dir("data-dir", "The data directory of a stopped node.");
 const SHARD: Flag = Flag::value(
@@ -14,12 +14,12 @@ const AFTER: &str = "The command never modifies the data directory. It works on 
     copy, and reads the disk engine's files through links in a temporary directory. It fails if a \
     running node is using the data directory.";
 
-pub(super) const LOG: CommandTable = CommandTable {
+pub(super) const LOG: CommandSpec = CommandSpec {
     name: "inspect log",
     about: "Shows a node's Raft log: the term, vote, commit index and entries",
     after: AFTER,
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[
             DATA_DIR,
@@ -38,19 +38,19 @@ pub(super) const LOG: CommandTable = CommandTable {
     }],
 };
 
-pub(super) const SNAPSHOT: CommandTable = CommandTable {
+pub(super) const SNAPSHOT: CommandSpec = CommandSpec {
     name: "inspect snapshot",
     about: "Shows and fully verifies a node's latest snapshot, or the state that its disk engine \
         has persisted",
     after: AFTER,
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],
+    families: &[FlagGroup { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],
 };
 
-pub(super) const ENGINE: CommandTable = CommandTable {
+pub(super) const ENGINE: CommandSpec = CommandSpec {
     name: "inspect engine",
     about: "Shows a node's state after applying the committed log entries to its persisted data",
     after: AFTER,
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],
+    families: &[FlagGroup { heading: "Options", flags: &[DATA_DIR, SHARD, OUTPUT] }],
 };

@@ -3,7 +3,7 @@
 use super::shared::{
     ADDR, CONFIG, DRY_RUN, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,
 };
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
 const MEMBER: Flag = Flag::word("member", "MEMBER", "The name or address of the member.");
 const FORCE: Flag = Flag::switch(
@@ -40,22 +40,22 @@ const AFTER: &str = "You can connect to any member, which forwards the request t
 const fn table(
     name: &'static str,
     about: &'static str,
-    families: &'static [Family],
-) -> CommandTable {
-    CommandTable { name, about, after: AFTER, env_prefix: "QUORATE_", families }
+    families: &'static [FlagGroup],
+) -> CommandSpec {
+    CommandSpec { name, about, after: AFTER, env_prefix: "QUORATE_", families }
 }
 
-const fn family(flags: &'static [Flag]) -> Family {
-    Family { heading: "Options", flags }
+const fn family(flags: &'static [Flag]) -> FlagGroup {
+    FlagGroup { heading: "Options", flags }
 }
 
-pub(super) const LIST: CommandTable = table(
+pub(super) const LIST: CommandSpec = table(
     "member list",
     "Lists the members, marks unreachable ones, and suggests fixes",
     &[family(&[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
 );
 
-pub(super) const ADD: CommandTable = table(
+pub(super) const ADD: CommandSpec = table(
     "member add",
     "Adds a new node that was started with --data-dir but without --bootstrap or --join",
     &[family(&[
@@ -76,7 +76,7 @@ pub(super) const ADD: CommandTable = table(
     ])],
 );
 
-pub(super) const REMOVE: CommandTable = table(
+pub(super) const REMOVE: CommandSpec = table(
     "member remove",
     "Permanently removes a member; its name cannot be reused",
     &[family(&[
@@ -85,7 +85,7 @@ pub(super) const REMOVE: CommandTable = table(
     ])],
 );
 
-pub(super) const PROMOTE: CommandTable = table(
+pub(super) const PROMOTE: CommandSpec = table(
     "member promote",
     "Promotes a learner to a voter once it has caught up",
     &[family(&[
@@ -94,7 +94,7 @@ pub(super) const PROMOTE: CommandTable = table(
     ])],
 );
 
-pub(super) const DEMOTE: CommandTable = table(
+pub(super) const DEMOTE: CommandSpec = table(
     "member demote",
     "Demotes a voter to a learner, which continues to serve reads",
     &[family(&[
@@ -103,7 +103,7 @@ pub(super) const DEMOTE: CommandTable = table(
     ])],
 );
 
-pub(super) const TRANSFER: CommandTable = table(
+pub(super) const TRANSFER: CommandSpec = table(
     "member transfer",
     "Transfers leadership to the specified member, or to the most up-to-date voter",
     &[family(&[
@@ -126,7 +126,7 @@ pub(super) const TRANSFER: CommandTable = table(
     ])],
 );
 
-pub(super) const REPLACE: CommandTable = table(
+pub(super) const REPLACE: CommandSpec = table(
     "member replace",
     "Replaces a member with a new node that is waiting to be added. If the member lost its disk, \
      the new node can reuse the member's name and address",
@@ -159,7 +159,7 @@ const fn setting(name: &'static str, value: &'static str, help: &'static str) ->
     Flag::value(name, value, help).on_command_line_only()
 }
 
-pub(super) const POLICY: CommandTable = table(
+pub(super) const POLICY: CommandSpec = table(
     "member policy",
     "Shows or changes the policy for replacing failed voters automatically. Omitted options keep \
      their current values",

@@ -2,11 +2,11 @@
 
 use super::cache::CONNECTION;
 use super::shared::{DATABASE, OUTPUT, PREFIX};
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
 const SIZE: Flag = Flag::word("size", "SIZE", "The quota, such as 2gb. At least 1mb.");
 
-pub(super) const LIST: CommandTable = CommandTable {
+pub(super) const LIST: CommandSpec = CommandSpec {
     name: "quota list",
     about: "Lists the memory quotas and their usage",
     after: "A quota applies to an entire namespace, which `quorate shard split` creates. At its \
@@ -14,22 +14,22 @@ pub(super) const LIST: CommandTable = CommandTable {
         writes that add data. Quotas do not limit disk space.\n\n\
         Exit codes: 0 on success, 1 otherwise, 2 for a usage error.",
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[OUTPUT] }, CONNECTION],
+    families: &[FlagGroup { heading: "Options", flags: &[OUTPUT] }, CONNECTION],
 };
 
-pub(super) const SET: CommandTable = CommandTable {
+pub(super) const SET: CommandSpec = CommandSpec {
     name: "quota set",
     about: "Limits the memory of the namespace that has a key prefix or database",
     families: &[
-        Family { heading: "Options", flags: &[SIZE, PREFIX, DATABASE, OUTPUT] },
+        FlagGroup { heading: "Options", flags: &[SIZE, PREFIX, DATABASE, OUTPUT] },
         CONNECTION,
     ],
     ..LIST
 };
 
-pub(super) const REMOVE: CommandTable = CommandTable {
+pub(super) const REMOVE: CommandSpec = CommandSpec {
     name: "quota remove",
     about: "Removes the quota of a namespace, without deleting its keys",
-    families: &[Family { heading: "Options", flags: &[PREFIX, DATABASE, OUTPUT] }, CONNECTION],
+    families: &[FlagGroup { heading: "Options", flags: &[PREFIX, DATABASE, OUTPUT] }, CONNECTION],
     ..LIST
 };

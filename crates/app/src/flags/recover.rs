@@ -1,9 +1,9 @@
 //! Defines the flags and help of `quorate recover`.
 
 use super::shared::OUTPUT;
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "recover",
     about: "Creates a new cluster from a surviving node after a permanent loss of quorum",
     after: "Recovery can lose acknowledged writes. If you can bring a majority of the voters \
@@ -19,7 +19,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         empty data directories.\n\n\
         Exit codes: 0 on success, 1 if recovery fails, 2 for a usage error.",
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[
             Flag::dir("data-dir", "The data directory of the surviving node."),

@@ -2,9 +2,9 @@
 
 use quorate_backup::s3::Encryption;
 
-use super::table::{Completion, Family, Flag};
+use super::table::{Completion, Flag, FlagGroup};
 
-pub(crate) const S3: Family = Family {
+pub(crate) const S3: FlagGroup = FlagGroup {
     heading: "S3",
     flags: &[
         Flag::value(

@@ -15,7 +15,7 @@ use quorate_api::{Consistency, EvictionPolicy, settings};
 use super::encryption::KEY_FILE;
 use super::s3::S3;
 use super::shared::ENGINES;
-use super::table::{CommandTable, Completion, Family, Flag};
+use super::table::{CommandSpec, Completion, Flag, FlagGroup};
 use crate::settings::layers::truth;
 use crate::settings::{
     bytes, choice, count, count_or_auto, id, other_nodes, path, period, sharding,
@@ -23,7 +23,7 @@ use crate::settings::{
 
 const THREADS: RangeInclusive<usize> = 0..=64;
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "serve",
     about: "Runs a node",
     after: "Every setting can also be specified as an environment variable (QUORATE_DATA_DIR for \
@@ -46,7 +46,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
     families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BACKUPS, S3, BEHAVIOUR, LOGGING],
 };
 
-const NODE: Family = Family {
+const NODE: FlagGroup = FlagGroup {
     heading: "Node",
     flags: &[
         Flag::value(
@@ -158,7 +158,7 @@ const NODE: Family = Family {
     ],
 };
 
-const ADDRESSES: Family = Family {
+const ADDRESSES: FlagGroup = FlagGroup {
     heading: "Addresses",
     flags: &[
         Flag::value(
@@ -221,7 +221,7 @@ const ADDRESSES: Family = Family {
     ],
 };
 
-const ACCESS: Family = Family {
+const ACCESS: FlagGroup = FlagGroup {
     heading: "Access",
     flags: &[
         Flag::file(
@@ -256,7 +256,7 @@ const ACCESS: Family = Family {
     ],
 };
 
-const TLS: Family = Family {
+const TLS: FlagGroup = FlagGroup {
     heading: "TLS",
     flags: &[
         Flag::value(
@@ -322,7 +322,7 @@ const TLS: Family = Family {
     ],
 };
 
-const AUDIT: Family = Family {
+const AUDIT: FlagGroup = FlagGroup {
     heading: "Audit log",
     flags: &[
         Flag::file(
@@ -350,7 +350,7 @@ const AUDIT: Family = Family {
     ],
 };
 
-const DATA: Family = Family {
+const DATA: FlagGroup = FlagGroup {
     heading: "Memory and disk",
     flags: &[
         Flag::value(
@@ -419,7 +419,7 @@ const DATA: Family = Family {
     ],
 };
 
-const BACKUPS: Family = Family {
+const BACKUPS: FlagGroup = FlagGroup {
     heading: "Backups",
     flags: &[
         Flag::value(
@@ -440,7 +440,7 @@ const BACKUPS: Family = Family {
     ],
 };
 
-const BEHAVIOUR: Family = Family {
+const BEHAVIOUR: FlagGroup = FlagGroup {
     heading: "Behaviour",
     flags: &[
         Flag::value(
@@ -563,7 +563,7 @@ const BEHAVIOUR: Family = Family {
     ],
 };
 
-const LOGGING: Family = Family {
+const LOGGING: FlagGroup = FlagGroup {
     heading: "Logging",
     flags: &[
         Flag::setting(&settings::LOG_LEVEL)

@@ -5,9 +5,9 @@ use super::shared::{
     ADDR, CONFIG, DATABASE, DRY_RUN, OUTPUT, PASSWORD, PREFIX, TLS, TLS_CA, TLS_CERT, TLS_KEY,
     TLS_NAME, USER, YES,
 };
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
-pub(super) const LIST: CommandTable = CommandTable {
+pub(super) const LIST: CommandSpec = CommandSpec {
     name: "shard list",
     about: "Lists the shards, the nodes, and any splits and moves in progress",
     after: "You can connect to any member, which responds with its local view of the cluster. \
@@ -15,7 +15,7 @@ pub(super) const LIST: CommandTable = CommandTable {
         Exit codes: 0 if a member responds, 1 if none does, 2 for a usage error.\n\n\
         Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
     env_prefix: "QUORATE_",
-    families: &[Family {
+    families: &[FlagGroup {
         heading: "Options",
         flags: &[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT],
     }],
@@ -40,7 +40,7 @@ const AFTER: &str = "You can connect to any member. The operation continues even
     You can also set --addr, --user, --password-file and --output through environment variables, \
     such as QUORATE_ADDR for --addr.";
 
-const NODE: Family = Family {
+const NODE: FlagGroup = FlagGroup {
     heading: "Connection",
     flags: &[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
 };
@@ -48,16 +48,16 @@ const NODE: Family = Family {
 const fn table(
     name: &'static str,
     about: &'static str,
-    families: &'static [Family],
-) -> CommandTable {
-    CommandTable { name, about, after: AFTER, env_prefix: "QUORATE_", families }
+    families: &'static [FlagGroup],
+) -> CommandSpec {
+    CommandSpec { name, about, after: AFTER, env_prefix: "QUORATE_", families }
 }
 
-const fn options(flags: &'static [Flag]) -> Family {
-    Family { heading: "Options", flags }
+const fn options(flags: &'static [Flag]) -> FlagGroup {
+    FlagGroup { heading: "Options", flags }
 }
 
-pub(super) const GROW: CommandTable = table(
+pub(super) const GROW: CommandSpec = table(
     "shard grow",
     "Spreads the keys of --prefix or --database, or else the default namespace, over NUMBER shards \
      by hash slot. Also converts an unsharded cluster. Only `backup restore --unsharded` can undo \
@@ -78,7 +78,7 @@ pub(super) const GROW: CommandTable = table(
     ],
 );
 
-pub(super) const SPLIT: CommandTable = table(
+pub(super) const SPLIT: CommandSpec = table(
     "shard split",
     "Moves key prefixes, databases or hash slots into a new shard, for example to isolate a busy \
      queue. Only `backup restore --unsharded` can undo this",
@@ -109,7 +109,7 @@ pub(super) const SPLIT: CommandTable = table(
     ],
 );
 
-pub(super) const BALANCE: CommandTable = table(
+pub(super) const BALANCE: CommandSpec = table(
     "shard balance",
     "Balances shard replicas across the nodes by size and zone. Creates a member policy with 3 \
      voters if the cluster has none",
@@ -125,13 +125,13 @@ pub(super) const BALANCE: CommandTable = table(
     ],
 );
 
-pub(super) const CANCEL: CommandTable = table(
+pub(super) const CANCEL: CommandSpec = table(
     "shard cancel",
     "Cancels a grow, split or balance operation. Shards that were already created remain",
     &[options(&[OUTPUT]), NODE],
 );
 
-pub(super) const ADOPT: CommandTable = table(
+pub(super) const ADOPT: CommandSpec = table(
     "shard adopt",
     "Returns the slots of an unfinished split to the original shard, if the new shard permanently \
      lost its quorum during the split",

@@ -3,7 +3,7 @@
 use super::shared::{
     ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
 pub(super) const WATCH: Flag =
     Flag::value("watch", "TIME", "How long to watch the traffic of every node.")
@@ -17,7 +17,7 @@ const ALL: Flag = Flag::switch(
 )
 .on_command_line_only();
 
-pub(crate) const TABLE: CommandTable = CommandTable {
+pub(crate) const TABLE: CommandSpec = CommandSpec {
     name: "shard plan",
     about: "Watches the traffic, and proposes splits that give busy applications their own shards",
     after: "You can connect to any member. The command changes nothing, and needs the permissions \
@@ -25,8 +25,8 @@ pub(crate) const TABLE: CommandTable = CommandTable {
         Exit codes: 0 if every node was watched, 1 otherwise, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[
-        Family { heading: "Options", flags: &[WATCH, ALL, OUTPUT] },
-        Family {
+        FlagGroup { heading: "Options", flags: &[WATCH, ALL, OUTPUT] },
+        FlagGroup {
             heading: "Connection",
             flags: &[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
         },

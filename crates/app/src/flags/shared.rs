@@ -1,6 +1,6 @@
 //! Defines the flags that several commands share, such as the connection and output options.
 
-use super::table::{Completion, Family, Flag};
+use super::table::{Completion, Flag, FlagGroup};
 
 /// The output format, for every command that shows something.
 pub(super) const OUTPUT: Flag =
@@ -82,7 +82,7 @@ pub(super) const ENGINES: Completion = Completion::OneOf(&["memory", "disk"]);
 const NODE: Flag =
     Flag::value("node", "NAME", "Limit the command to this member.").on_command_line_only();
 /// The flags of a command that asks every member, or one.
-pub(super) const MEMBERS: Family = Family {
+pub(super) const MEMBERS: FlagGroup = FlagGroup {
     heading: "Options",
     flags: &[NODE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT],
 };

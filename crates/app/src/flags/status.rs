@@ -2,7 +2,7 @@
 //! members.
 
 use super::shared::MEMBERS;
-use super::table::{CommandTable, Completion, Family, Flag};
+use super::table::{CommandSpec, Completion, Flag, FlagGroup};
 
 const LIMIT: Flag = Flag::value(
     "limit",
@@ -12,7 +12,7 @@ const LIMIT: Flag = Flag::value(
 )
 .on_command_line_only();
 
-pub(super) const TABLE: CommandTable = CommandTable {
+pub(super) const TABLE: CommandSpec = CommandSpec {
     name: "status",
     about: "Shows the status of each member of a cluster",
     after: "You can connect to any member. The command fetches the member list, queries each \
@@ -25,7 +25,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
     env_prefix: "QUORATE_",
     families: &[
         MEMBERS,
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::switch(
@@ -46,7 +46,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const SLOWLOG: CommandTable = CommandTable {
+pub(super) const SLOWLOG: CommandSpec = CommandSpec {
     name: "slowlog",
     about: "Shows the slow commands of all members, longest execution time first",
     after: "The EXECUTING column is the time spent executing the command. WAITING is the \
@@ -55,7 +55,7 @@ pub(super) const SLOWLOG: CommandTable = CommandTable {
         Exit codes: 0 if any member responds, 1 if none does, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::value(
@@ -80,13 +80,13 @@ pub(super) const SLOWLOG: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const CLIENTS: CommandTable = CommandTable {
+pub(super) const CLIENTS: CommandSpec = CommandSpec {
     name: "clients",
     about: "Lists the Redis client connections of all members, highest memory usage first",
     after: "Exit codes: 0 if any member responds, 1 if none does, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::value(

@@ -1,6 +1,6 @@
 //! Defines the types that describe a command and its flags: names, defaults, help and completions.
 
-use quorate_api::settings::{Definition, Target};
+use quorate_api::settings::{Definition, SettingOwner};
 use quorate_http::settings::Change;
 use quorate_node::Config;
 
@@ -107,8 +107,11 @@ impl Flag {
     /// The flag of a setting that a request can change on a running node.
     pub(super) const fn setting(definition: &Definition) -> Self {
         let change = match definition.target {
-            Target::Cluster => Change::Cluster,
-            Target::Node(_) | Target::FrontEnd | Target::Log | Target::Backups => Change::Node,
+            SettingOwner::Cluster => Change::Cluster,
+            SettingOwner::Node(_)
+            | SettingOwner::FrontEnd
+            | SettingOwner::Log
+            | SettingOwner::Backups => Change::Node,
         };
         let value = definition.placeholder.expect("the setting has a flag");
         let flag = Self::value(definition.name, value, definition.help);
@@ -186,7 +189,7 @@ impl Flag {
 
 /// Flags that the help shows together.
 #[derive(Debug)]
-pub(crate) struct Family {
+pub(crate) struct FlagGroup {
     /// The heading in the help.
     pub(crate) heading: &'static str,
     /// The flags.
@@ -195,7 +198,7 @@ pub(crate) struct Family {
 
 /// A command of the binary.
 #[derive(Debug)]
-pub(crate) struct CommandTable {
+pub(crate) struct CommandSpec {
     /// The command's name, which has two words if the command belongs to one of the
     /// [`super::GROUPS`].
     pub(crate) name: &'static str,
@@ -206,10 +209,10 @@ pub(crate) struct CommandTable {
     /// The prefix of the command's environment variables.
     pub(crate) env_prefix: &'static str,
     /// The command's flags, grouped by heading.
-    pub(crate) families: &'static [Family],
+    pub(crate) families: &'static [FlagGroup],
 }
 
-impl CommandTable {
+impl CommandSpec {
     /// All flags.
     pub(crate) fn flags(&self) -> impl Iterator<Item = &'static Flag> {
         self.families.iter().flat_map(|family| family.flags)

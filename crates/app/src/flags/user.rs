@@ -4,9 +4,9 @@ use super::shared::{
     CONFIG, DRY_RUN, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
     YES,
 };
-use super::table::{CommandTable, Completion, Family, Flag};
+use super::table::{CommandSpec, Completion, Flag, FlagGroup};
 
-const CONNECTION: Family = Family {
+const CONNECTION: FlagGroup = FlagGroup {
     heading: "Connection",
     flags: &[REDIS_ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
 };
@@ -33,34 +33,37 @@ const NEW_PASSWORD: Flag =
     Flag::file("new-password-file", "A file that contains the user's new password.")
         .on_command_line_only();
 
-pub(super) const LIST: CommandTable = CommandTable {
+pub(super) const LIST: CommandSpec = CommandSpec {
     name: "user list",
     about: "Lists the users and their permissions",
     after: "Users are replicated, so a change applies to the whole cluster.\n\n\
         Exit codes: 0 on success, 1 otherwise, 2 for a usage error.",
     env_prefix: "QUORATE_",
-    families: &[Family { heading: "Options", flags: &[OUTPUT] }, CONNECTION],
+    families: &[FlagGroup { heading: "Options", flags: &[OUTPUT] }, CONNECTION],
 };
 
-pub(super) const ADD: CommandTable = CommandTable {
+pub(super) const ADD: CommandSpec = CommandSpec {
     name: "user add",
     about: "Adds a user",
     after: "Without --new-password-file, the command generates a password, and prints only that \
         password to standard output. The password cannot be shown again.",
     families: &[
-        Family { heading: "Options", flags: &[NAME, PRESET, PREFIX, RULE, NEW_PASSWORD, OUTPUT] },
+        FlagGroup {
+            heading: "Options",
+            flags: &[NAME, PRESET, PREFIX, RULE, NEW_PASSWORD, OUTPUT],
+        },
         CONNECTION,
     ],
     ..LIST
 };
 
-pub(super) const CHANGE: CommandTable = CommandTable {
+pub(super) const CHANGE: CommandSpec = CommandSpec {
     name: "user change",
     about: "Changes a user's permissions or password, or disables the user",
     after: "--preset replaces all of the user's permissions, including etcd roles. To prevent a \
         lockout, the only change that you can make to your own user is --new-password-file.",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 NAME,
@@ -89,9 +92,9 @@ pub(super) const CHANGE: CommandTable = CommandTable {
     ..LIST
 };
 
-pub(super) const REMOVE: CommandTable = CommandTable {
+pub(super) const REMOVE: CommandSpec = CommandSpec {
     name: "user remove",
     about: "Removes a user, and closes the user's connections",
-    families: &[Family { heading: "Options", flags: &[NAME, DRY_RUN, YES, OUTPUT] }, CONNECTION],
+    families: &[FlagGroup { heading: "Options", flags: &[NAME, DRY_RUN, YES, OUTPUT] }, CONNECTION],
     ..LIST
 };

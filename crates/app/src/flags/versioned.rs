@@ -1,9 +1,9 @@
 //! Defines the flags and help of `quorate watch` and `quorate lock`.
 
 use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
-use super::table::{CommandTable, Family, Flag};
+use super::table::{CommandSpec, Flag, FlagGroup};
 
-const CLUSTER: Family = Family {
+const CLUSTER: FlagGroup = FlagGroup {
     heading: "Connection",
     flags: &[
         Flag::list(
@@ -24,7 +24,7 @@ const CLUSTER: Family = Family {
     ],
 };
 
-pub(super) const WATCH: CommandTable = CommandTable {
+pub(super) const WATCH: CommandSpec = CommandSpec {
     name: "watch",
     about: "Prints changes to versioned keys as they happen",
     after: "Versioned keys are the keys that etcd clients and /v1/versioned use. They are \
@@ -35,7 +35,7 @@ pub(super) const WATCH: CommandTable = CommandTable {
         The exit code is 1 if the required revisions have been compacted.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::word("key", "KEY", "The key to watch. Default: all keys.").optional(),
@@ -56,7 +56,7 @@ pub(super) const WATCH: CommandTable = CommandTable {
     ],
 };
 
-pub(super) const LOCK: CommandTable = CommandTable {
+pub(super) const LOCK: CommandSpec = CommandSpec {
     name: "lock",
     about: "Runs a command while holding a distributed lock",
     after: "COMMAND receives the fencing token in the environment variable QUORATE_LOCK_TOKEN, \
@@ -67,7 +67,7 @@ pub(super) const LOCK: CommandTable = CommandTable {
         COMMAND could not be started.",
     env_prefix: "QUORATE_",
     families: &[
-        Family {
+        FlagGroup {
             heading: "Options",
             flags: &[
                 Flag::word(

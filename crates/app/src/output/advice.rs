@@ -14,7 +14,7 @@ use quorate_client::shown::for_shell;
 use crate::cli;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
-use crate::flags::table::{CommandTable, Flag, ValueKind};
+use crate::flags::table::{CommandSpec, Flag, ValueKind};
 use crate::settings::layers::Layer;
 
 /// The flags that specify how to reach a cluster and read its backups. The [`S3`] flags are passed
@@ -39,13 +39,13 @@ const WAY_IN: [&str; 11] = [
 pub(crate) struct ConnectionFlags(Vec<(&'static str, String)>);
 
 /// Returns false for `serve`, whose flags have the same names but different meanings.
-fn is_client(table: &CommandTable) -> bool {
+fn is_client(table: &CommandSpec) -> bool {
     table.name != "serve"
 }
 
 impl ConnectionFlags {
     /// Collects the connection flags from the `flags` given to the command `table`.
-    pub(crate) fn of(table: &CommandTable, flags: &Layer) -> Self {
+    pub(crate) fn of(table: &CommandSpec, flags: &Layer) -> Self {
         let leads_in = |flag: &&Flag| {
             WAY_IN.contains(&flag.name) || S3.flags.iter().any(|it| it.name == flag.name)
         };

@@ -7,7 +7,7 @@ const ADDRESSES_MAX: usize = 16;
 
 /// One address of the directive. The port is 0.
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct BindAddress {
     addr: SocketAddr,
     /// The address has a leading `-`, so it is skipped if this host does not have it.
     is_optional: bool,
@@ -15,9 +15,9 @@ struct Entry {
 
 /// The addresses that the directive lists.
 #[derive(Clone, Debug)]
-pub(super) struct Bind(Vec<Entry>);
+pub(super) struct BindDirective(Vec<BindAddress>);
 
-impl Bind {
+impl BindDirective {
     /// Parses addresses that are separated by spaces. May block on a DNS lookup.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let words = Vec::from_iter(text.split_whitespace());
@@ -28,7 +28,7 @@ impl Bind {
         for word in words {
             let optional = word.strip_prefix('-');
             match resolve(optional.unwrap_or(word)) {
-                Some(addr) => entries.push(Entry { addr, is_optional: optional.is_some() }),
+                Some(addr) => entries.push(BindAddress { addr, is_optional: optional.is_some() }),
                 None if optional.is_some() => {}
                 None => return Err("specify IP addresses, or host names that resolve".to_owned()),
             }
@@ -39,7 +39,7 @@ impl Bind {
     /// Keeps only what local clients can use: a wildcard becomes the loopback address of its
     /// family, and other non-loopback addresses are removed. Returns true if anything has changed.
     pub(super) fn confine(&mut self) -> bool {
-        let is_local = |entry: &Entry| entry.addr.ip().to_canonical().is_loopback();
+        let is_local = |entry: &BindAddress| entry.addr.ip().to_canonical().is_loopback();
         let was_local = self.0.iter().all(is_local);
         for entry in self.0.iter_mut().filter(|entry| entry.addr.ip().is_unspecified()) {
             entry.addr.set_ip(loopback_like(entry.addr));
@@ -54,9 +54,9 @@ impl Bind {
     /// wildcard covers, and optional addresses that this host does not have.
     pub(super) fn addrs(&self, port: u16) -> Vec<SocketAddr> {
         let is_wanted =
-            |entry: &&Entry| !entry.is_optional || TcpListener::bind(entry.addr).is_ok();
+            |entry: &&BindAddress| !entry.is_optional || TcpListener::bind(entry.addr).is_ok();
         let mut addrs: Vec<SocketAddr> = Vec::new();
-        for Entry { mut addr, .. } in self.0.iter().filter(is_wanted).copied() {
+        for BindAddress { mut addr, .. } in self.0.iter().filter(is_wanted).copied() {
             addr.set_port(port);
             if !addrs.iter().any(|known| covers(*known, addr)) {
                 addrs.retain(|known| !covers(addr, *known));

@@ -20,7 +20,7 @@ use super::memory_fit::{self, MemoryLimits};
 use super::translation::RedisConfig;
 use crate::commands::import::temporary_node::TemporaryNode;
 use crate::failure::Failure;
-use crate::stop::{self, Shutdown};
+use crate::stop::{self, ShutdownFlag};
 
 /// How an import reports that it has reached the memory limit.
 const OUT_OF_MEMORY: &str = "OOM command not allowed";
@@ -66,7 +66,7 @@ fn create_data_dir(
     source: &Path,
     known: &KnownFiles,
     mut config: ServerConfig,
-    stop: &Shutdown,
+    stop: &ShutdownFlag,
 ) -> Result<(), String> {
     let files = &redis.files;
     let (temporary, data_dir) = (files.dir.join("quorate.importing"), files.data_dir());
@@ -101,7 +101,7 @@ struct ImportJob<'a> {
     source: &'a Path,
     dir: &'a Path,
     config: ServerConfig,
-    stop: &'a Shutdown,
+    stop: &'a ShutdownFlag,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -11,11 +11,11 @@ use quorate::address::{self, Address};
 use quorate_api::acl::PLACEHOLDER_PASSWORD_PREFIX;
 use quorate_api::buffers::OutputLimits;
 use quorate_api::limits::DATABASES;
-use quorate_api::settings::{self, Definition, Target};
+use quorate_api::settings::{self, Definition, SettingOwner};
 use quorate_api::{EvictionPolicy, KeyEvents, size};
 use quorate_resp::{ConfigParameter, SaveRules};
 
-use super::bind::{self, Bind};
+use super::bind::{self, BindDirective};
 use super::data_files::DataFiles;
 use super::directives::Directive;
 use super::shared_settings::SharedSettings;
@@ -54,7 +54,7 @@ pub(super) struct RedisConfig {
     pub(super) save_rules: Option<SaveRules>,
     pub(super) users: ConfiguredUsers,
     acl_file: Option<PathBuf>,
-    bind: Bind,
+    bind: BindDirective,
     /// The listen addresses that result from `bind`, with the main port.
     addrs: Vec<SocketAddr>,
     /// The port without TLS, or 0 if there is none.
@@ -80,7 +80,7 @@ impl RedisConfig {
             node_settings: Vec::new(),
             shared: SharedSettings::default(),
             save_rules: None,
-            bind: Bind::parse(DEFAULT_BIND)?,
+            bind: BindDirective::parse(DEFAULT_BIND)?,
             addrs: Vec::new(),
             users: ConfiguredUsers::default(),
             acl_file: None,
@@ -131,7 +131,7 @@ impl RedisConfig {
             "port" => {
                 self.port = value()?.parse().map_err(|_| "it must be a number up to 65535")?;
             }
-            "bind" => self.bind = Bind::parse(&directive.values.join(" "))?,
+            "bind" => self.bind = BindDirective::parse(&directive.values.join(" "))?,
             "protected-mode" => self.is_protected = is_yes()?,
             "requirepass" if value()?.is_empty() => {}
             "requirepass" => self.flags.put(REQUIREPASS, value()?),
@@ -172,7 +172,7 @@ impl RedisConfig {
             }
             "daemonize" => {}
             name => match settings::find_by_redis_name(name) {
-                Some(definition) if !matches!(definition.target, Target::Cluster) => {
+                Some(definition) if !matches!(definition.target, SettingOwner::Cluster) => {
                     self.apply_number(definition, value()?)?;
                 }
                 _ => {

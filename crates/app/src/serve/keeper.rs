@@ -25,7 +25,7 @@ use crate::flags::SERVE;
 use crate::settings::Settings;
 use crate::settings::cluster_wide::ClusterWide;
 use crate::settings::layers::{Layer, Layers, Source};
-use crate::settings::live::{self, Effect};
+use crate::settings::live::{self, LiveUpdate};
 use crate::settings::stored::Stored;
 
 /// Requests that may wait while a file is being written.
@@ -34,7 +34,7 @@ const WAITING_MAX: usize = 64;
 const STORE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Where the settings of a node come from.
-pub(crate) struct Sources {
+pub(crate) struct SettingSources {
     /// The command line.
     pub(crate) flags: Layer,
     /// Flags, variables, file and defaults, as they were last read.
@@ -51,7 +51,7 @@ pub(crate) struct Sources {
 
 /// The state of the task.
 pub(crate) struct SettingsTask {
-    sources: Sources,
+    sources: SettingSources,
     /// The settings at startup, which remain in effect for every setting that requires a restart.
     started: Layers,
     running: RunningNode,
@@ -76,7 +76,7 @@ enum Event {
 
 /// Where a change comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum ChangeOrigin {
     Client,
     Member,
 }
@@ -109,7 +109,7 @@ fn differs(name: &str, old: &Layers, new: &Layers) -> bool {
 struct ReloadResult {
     base: Layers,
     stored: Stored,
-    effects: Vec<(&'static str, Effect)>,
+    effects: Vec<(&'static str, LiveUpdate)>,
 }
 
 /// Reloads and validates the settings. `key_ids` identifies the current backup encryption keys.
@@ -125,13 +125,14 @@ fn read_again(
     let (new, mut effects) = (stored.over(&base), Vec::new());
     for flag in SERVE.flags().filter(|flag| differs(flag.name, old, &new)) {
         if matches!(flag.change, Change::Node | Change::Sighup) {
-            effects.push((flag.name, Effect::of(flag.name, &new)?));
+            effects.push((flag.name, LiveUpdate::of(flag.name, &new)?));
         }
     }
     // The key file may contain different keys even though its name is unchanged.
     let plan = plan::of_node(&new)?.filter(|plan| plan.destination.key_ids() != key_ids);
-    if plan.is_some() && !effects.iter().any(|(_, effect)| matches!(effect, Effect::Backups(_))) {
-        effects.push(("backup-key-file", Effect::Backups(plan)));
+    if plan.is_some() && !effects.iter().any(|(_, effect)| matches!(effect, LiveUpdate::Backups(_)))
+    {
+        effects.push(("backup-key-file", LiveUpdate::Backups(plan)));
     }
     for warning in warnings {
         tracing::warn!("SIGHUP: {warning}");
@@ -146,13 +147,13 @@ fn with_flag(
     flags: Layer,
     base: &Layers,
     stored: &Stored,
-) -> Result<(Stored, Effect), Failure> {
+) -> Result<(Stored, LiveUpdate), Failure> {
     // Reread the file: an edit that was not yet reloaded still predates this change.
     let present = super::layers(flags, |name| std::env::var_os(name));
     let stored = stored.with(name, value, present.as_ref().unwrap_or(base));
     let effect = stored.effect(name, base)?;
     // A member without backup-to stores cluster-wide values, which apply once it has a location.
-    if let Effect::Backups(plan) = &effect
+    if let LiveUpdate::Backups(plan) = &effect
         && (plan.is_some() || (value.is_some() && needs_location))
     {
         plan::check_keeps(plan.as_ref(), plan::of_node(base)?.as_ref())?;
@@ -164,7 +165,7 @@ impl SettingsTask {
     /// Applies the stored settings that have no flag, and returns the task's future, which never
     /// completes.
     pub(crate) fn start<T>(
-        sources: Sources,
+        sources: SettingSources,
         running: RunningNode,
         dir: PathBuf,
         audit: Audit,
@@ -281,7 +282,7 @@ impl SettingsTask {
     async fn set(&mut self, changing: ChangeRequest) -> Result<Answer, String> {
         let changing = ChangeRequest { name: live::name_of(&changing.name), ..changing };
         self.check_update(&changing)?;
-        self.apply(&changing, Origin::Client).await?;
+        self.apply(&changing, ChangeOrigin::Client).await?;
         let mut warning = None;
         if !changing.is_check {
             self.record_request(&changing);
@@ -296,12 +297,17 @@ impl SettingsTask {
 
     /// Validates a change and, unless it is only a check, puts it into effect. Updates from other
     /// members pass the same checks as requests, so they can't name a file either.
-    async fn apply(&mut self, changing: &ChangeRequest, origin: Origin) -> Result<(), String> {
+    async fn apply(
+        &mut self,
+        changing: &ChangeRequest,
+        origin: ChangeOrigin,
+    ) -> Result<(), String> {
         let ChangeRequest { name, value, .. } = changing;
         listing::check_change(name, self.setting(name).map(|setting| setting.change))?;
         let refused = |why| format!("{name} is {:?}: {why}", value.as_deref().unwrap_or_default());
         let text = value.as_deref().map(|it| live::for_config(name, it)).transpose();
-        let (text, Sources { flags, base, stored, .. }) = (text.map_err(refused)?, &self.sources);
+        let (text, SettingSources { flags, base, stored, .. }) =
+            (text.map_err(refused)?, &self.sources);
         if SERVE.flag(name).is_none() {
             let stored = stored.with(name, text.as_deref(), base);
             let value = text.unwrap_or_else(|| self.running.default(name));
@@ -316,13 +322,13 @@ impl SettingsTask {
             let (flags, base, stored) = (flags.clone(), base.clone(), stored.clone());
             let name = name.clone();
             let needs_location =
-                origin == Origin::Client && !self.running.node.cluster_has_backup_location();
+                origin == ChangeOrigin::Client && !self.running.node.cluster_has_backup_location();
             let work =
                 move || with_flag((&name, text.as_deref()), needs_location, flags, &base, &stored);
             elsewhere(|| work().map_err(|failure| failure.to_string())).await?
         };
         self.running.check(&effect, changing.is_forced)?;
-        if let (Effect::Memory(bytes), Origin::Member) = (&effect, origin)
+        if let (LiveUpdate::Memory(bytes), ChangeOrigin::Member) = (&effect, origin)
             && *bytes < self.running.node.own_memory_limit()
         {
             self.running.node.check_adopted_memory_limit(*bytes)?;
@@ -337,7 +343,7 @@ impl SettingsTask {
     /// Reloads the configuration. Invalid settings change nothing. Only changed settings are
     /// applied, so that a SIGHUP for new certificates does not undo a CONFIG SET.
     async fn reload(&mut self) -> Result<(), String> {
-        let Sources { flags, base, stored, .. } = &self.sources;
+        let SettingSources { flags, base, stored, .. } = &self.sources;
         let (flags, stored, old) = (flags.clone(), stored.clone(), stored.over(base));
         let key_ids = self.running.key_ids();
         let read = move || read_again(flags, &stored, &old, &key_ids).map_err(|it| it.to_string());

@@ -4,7 +4,7 @@ use quorate_client::encoding;
 
 use crate::failure::Failure;
 use crate::flags::foreign;
-use crate::flags::table::{CommandTable, Completion, Flag, ValueKind};
+use crate::flags::table::{CommandSpec, Completion, Flag, ValueKind};
 use crate::settings::layers::{Layer, Source};
 use crate::settings::path;
 
@@ -12,7 +12,7 @@ use crate::settings::path;
 ///
 /// # Errors
 /// The file can't be read or is invalid.
-pub(crate) fn read(tables: &[&CommandTable], name: &str) -> Result<Layer, Failure> {
+pub(crate) fn read(tables: &[&CommandSpec], name: &str) -> Result<Layer, Failure> {
     let refused = |why: String| Failure::usage(format!("--config is {name:?}: {why}"));
     let file = path::resolve(name).map_err(refused)?;
     let bytes = std::fs::read(&file).map_err(|error| refused(error.to_string()))?;
@@ -23,7 +23,7 @@ pub(crate) fn read(tables: &[&CommandTable], name: &str) -> Result<Layer, Failur
 ///
 /// # Errors
 /// The text is not TOML, has keys that are not flags, or has values of the wrong type.
-pub(crate) fn layer(tables: &[&CommandTable], name: &str, text: &str) -> Result<Layer, Failure> {
+pub(crate) fn layer(tables: &[&CommandSpec], name: &str, text: &str) -> Result<Layer, Failure> {
     let document = text.parse::<toml::Table>();
     let document = document.map_err(|error| Failure::usage(no_toml(name, text, &error)))?;
     let mut layer = Layer::new(Source::File(name.to_owned()));
@@ -86,7 +86,7 @@ fn is_number(flag: &Flag) -> bool {
     ["NUMBER", "SIZE", "MS"].contains(&flag.value)
 }
 
-fn unknown(tables: &[&CommandTable], name: &str, key: &str) -> String {
+fn unknown(tables: &[&CommandSpec], name: &str, key: &str) -> String {
     let dashed = key.replace('_', "-").to_ascii_lowercase();
     let instead = tables.iter().find_map(|table| foreign::instead_of(table, &dashed));
     let advice = match (tables.iter().find_map(|table| table.flag(&dashed)), instead) {

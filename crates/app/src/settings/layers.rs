@@ -10,7 +10,7 @@ use std::fmt;
 
 use crate::failure::Failure;
 use crate::flags::FOR_TOOLS;
-use crate::flags::table::{CommandTable, Completion, ValueKind};
+use crate::flags::table::{CommandSpec, Completion, ValueKind};
 use crate::settings::path;
 
 /// The source of a value.
@@ -81,7 +81,7 @@ impl Layer {
     /// # Errors
     /// A variable is not UTF-8.
     pub(crate) fn of_env(
-        table: &CommandTable,
+        table: &CommandSpec,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, Failure> {
         let mut layer = Self::new(Source::Env);
@@ -95,7 +95,7 @@ impl Layer {
     }
 
     /// The default values.
-    pub(crate) fn of_defaults(table: &CommandTable) -> Self {
+    pub(crate) fn of_defaults(table: &CommandSpec) -> Self {
         let mut layer = Self::new(Source::Default);
         for flag in table.flags().filter(|flag| !flag.default.is_empty()) {
             layer.put(flag.name, flag.default);
@@ -119,13 +119,13 @@ pub(crate) struct SourcedValue<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Layers {
     /// The command with these flags.
-    pub(crate) table: &'static CommandTable,
+    pub(crate) table: &'static CommandSpec,
     layers: Vec<Layer>,
 }
 
 impl Layers {
     /// Creates the layers for `table`, in descending order of precedence.
-    pub(crate) fn new(table: &'static CommandTable, layers: Vec<Layer>) -> Self {
+    pub(crate) fn new(table: &'static CommandSpec, layers: Vec<Layer>) -> Self {
         Self { table, layers }
     }
 

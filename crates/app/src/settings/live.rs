@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorate_api::duration::{self, LONGEST, MILLISECOND, SECOND};
 use quorate_api::settings::{
-    ALL, Definition, Field, Kind, LOG_LEVEL, LiveSettings, MAX_CONNECTIONS, MAX_MEMORY, Target,
-    find, find_by_redis_name,
+    ALL, Definition, FieldAccessor, Kind, LOG_LEVEL, LiveSettings, MAX_CONNECTIONS, MAX_MEMORY,
+    SettingOwner, find, find_by_redis_name,
 };
 use quorate_api::size;
 use quorate_backup::Plan;
@@ -25,17 +25,17 @@ const MILLISECONDS: RangeInclusive<Duration> =
     Duration::ZERO..=Duration::from_millis(i64::MAX.unsigned_abs());
 
 /// The action that applies a changed setting to a running node.
-pub(crate) enum Effect {
+pub(crate) enum LiveUpdate {
     /// A new memory limit, which the node checks against its data and the other members.
     Memory(u64),
     /// A new value for another field of the node's [`LiveSettings`].
-    Node(&'static Definition, Field, u64),
+    Node(&'static Definition, FieldAccessor, u64),
     Connections(usize),
     Log(Box<EnvFilter>),
     Backups(Option<Plan>),
 }
 
-impl Effect {
+impl LiveUpdate {
     /// Parses the flag `name`, which must need no restart. May read files.
     ///
     /// # Errors
@@ -44,10 +44,10 @@ impl Effect {
         Ok(match find(name).map(|definition| (definition, definition.target)) {
             _ if name == MAX_MEMORY.name => Self::Memory(max_memory(layers)?),
             _ if name == MAX_CONNECTIONS.name => Self::Connections(connections(layers)?),
-            Some((definition, Target::Node(field))) => {
+            Some((definition, SettingOwner::Node(field))) => {
                 Self::Node(definition, field, number(definition, layers)?)
             }
-            Some((_, Target::Log)) => Self::Log(Box::new(log_filter(layers)?)),
+            Some((_, SettingOwner::Log)) => Self::Log(Box::new(log_filter(layers)?)),
             // The flags of the backup destination have no row, but also belong to the plan.
             _ => Self::Backups(backup::plan::of_node(layers)?),
         })
@@ -59,7 +59,7 @@ pub(super) fn of_node(layers: &Layers) -> Result<LiveSettings, Failure> {
     let mut live =
         LiveSettings { max_memory_bytes: max_memory(layers)?, ..LiveSettings::default() };
     for definition in ALL.iter().filter(|definition| definition.name != MAX_MEMORY.name) {
-        if let Target::Node(field) = definition.target {
+        if let SettingOwner::Node(field) = definition.target {
             (field.set)(&mut live, number(definition, layers)?);
         }
     }

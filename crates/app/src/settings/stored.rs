@@ -19,7 +19,7 @@ use crate::commands::backup::plan;
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::settings::layers::{Layer, Layers, Source};
-use crate::settings::live::{self, Effect};
+use crate::settings::live::{self, LiveUpdate};
 
 const FILE: &str = "settings.json";
 
@@ -124,14 +124,16 @@ impl Stored {
     ///
     /// # Errors
     /// The flag's value is invalid.
-    pub(crate) fn effect(&self, name: &str, base: &Layers) -> Result<Effect, Failure> {
-        let (effect, most) = (Effect::of(name, &self.over(base))?, memory::in_all());
+    pub(crate) fn effect(&self, name: &str, base: &Layers) -> Result<LiveUpdate, Failure> {
+        let (effect, most) = (LiveUpdate::of(name, &self.over(base))?, memory::in_all());
         match (&effect, self.get(name)) {
             // The kernel's OOM killer would terminate this node, and all others at the same time.
-            (Effect::Memory(bytes), Some(text)) if *bytes > most => Err(Failure::usage(format!(
-                "max-memory is {text:?}, but this machine has only {}",
-                size::rounded(most)
-            ))),
+            (LiveUpdate::Memory(bytes), Some(text)) if *bytes > most => {
+                Err(Failure::usage(format!(
+                    "max-memory is {text:?}, but this machine has only {}",
+                    size::rounded(most)
+                )))
+            }
             _ => Ok(effect),
         }
     }

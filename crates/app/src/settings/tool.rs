@@ -9,13 +9,13 @@ mod url;
 use quorate::address::{self, Address};
 use quorate_api::limits::DATABASES;
 use quorate_client::redis::connection::Endpoint;
-use quorate_client::{Login, Nodes, http, redis};
+use quorate_client::{FailoverList, Login, http, redis};
 use quorate_env::mux::Protocol;
 
 use self::saved::DefaultCluster;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::flags::{
     BACKUP_LIST, BACKUP_LOG, BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, HEALTH, IMPORT, SERVE,
 };
@@ -28,7 +28,7 @@ use crate::settings::{self, file, secret, tls};
 /// # Errors
 /// The environment or the file can't be read.
 pub(crate) fn layers(
-    table: &'static CommandTable,
+    table: &'static CommandSpec,
     flags: Layer,
     protocol: Protocol,
 ) -> Result<Layers, Failure> {
@@ -81,13 +81,13 @@ pub(crate) fn layers(
 /// In released commands, any file has that effect, and a script that runs `import` or
 /// `backup create` must keep reaching the same cluster. `backup list` and `backup log` connect only
 /// to ask for the backup location, which no release before 0.6.0 did.
-fn selects_local_node(file: &Layer, table: &CommandTable) -> bool {
+fn selects_local_node(file: &Layer, table: &CommandSpec) -> bool {
     let asks_for_location = [BACKUP_LIST.name, BACKUP_LOG.name].contains(&table.name);
     !(asks_for_location && has_only_backup_settings(file, table))
 }
 
 /// Returns true if `file` describes a backup location, but neither a node nor a connection.
-fn has_only_backup_settings(file: &Layer, table: &CommandTable) -> bool {
+fn has_only_backup_settings(file: &Layer, table: &CommandSpec) -> bool {
     let is_for_backups =
         |name: &str| ["backup-", "archive-", "s3-"].iter().any(|it| name.starts_with(it));
     let names = table.flags().chain(SERVE.flags()).chain(FOR_TOOLS.flags()).map(|flag| flag.name);
@@ -146,7 +146,7 @@ pub(crate) fn redis(layers: &Layers) -> Result<redis::Cluster, Failure> {
 
 /// The nodes in `--addr`, for requests over HTTP.
 pub(crate) fn http(layers: &Layers) -> Result<http::Cluster, Failure> {
-    let (login, nodes) = (login(layers)?, Nodes::new(addrs(layers)?));
+    let (login, nodes) = (login(layers)?, FailoverList::new(addrs(layers)?));
     Ok(http::Cluster { env: tls::env(layers)?, nodes, login })
 }
 

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
-use quorate_offline::backup::{BackupError, ClusterId, Contents, cluster_of_shard};
+use quorate_offline::backup::{BackupError, ClusterId, TableOfContents, cluster_of_shard};
 
 use super::listing::{backups_of, reach, runs_after};
 use super::reading::contents_of;
@@ -127,7 +127,7 @@ pub fn has_split(destination: &dyn Destination, cluster: &str) -> io::Result<boo
 pub(super) fn if_readable(
     destination: &dyn Destination,
     backup: &(Name, File),
-) -> io::Result<Option<Contents>> {
+) -> io::Result<Option<TableOfContents>> {
     match if_intact(destination, backup) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied || destination.is_directory() => {
             tracing::debug!(%error, "skipping an unreadable backup");
@@ -142,8 +142,8 @@ pub(super) fn if_readable(
 pub(super) fn if_intact(
     destination: &dyn Destination,
     (name, file): &(Name, File),
-) -> io::Result<Option<Contents>> {
-    let is_named = |it: &Contents| {
+) -> io::Result<Option<TableOfContents>> {
+    let is_named = |it: &TableOfContents| {
         let found = (it.header.cluster.to_string(), it.header.index.0, it.count());
         found == (name.cluster.clone(), name.index, name.shards)
     };
@@ -208,7 +208,7 @@ fn groups_with_ends(
     }
     for backup @ (name, file) in &backups {
         let contents = if_readable(destination, backup)?;
-        let mut states = contents.iter().flat_map(Contents::groups).map(|(_, state)| state);
+        let mut states = contents.iter().flat_map(TableOfContents::groups).map(|(_, state)| state);
         for group in groups.iter_mut().take(usize::from(name.shards) + 1) {
             let state = states.next();
             group.states.extend(state.map(|state| (file.name.clone(), state)));

@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate_api::backup::archive::{EntryRange, RecoveryPoint};
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::{EntryReader, LogEntry, ReplayState, digests_of_backup};
-use quorate_offline::backup::{BackupError, BlockReader, Contents, Header, ProgressFn};
+use quorate_offline::backup::{BackupError, BlockReader, Header, ProgressFn, TableOfContents};
 
 use super::ArchiveError;
 use crate::encryption::stored_bytes_max;
@@ -89,7 +89,7 @@ pub(super) fn replay_file(
 pub(crate) fn contents_of(
     destination: &dyn Destination,
     file: &File,
-) -> Result<Contents, BackupError> {
+) -> Result<TableOfContents, BackupError> {
     let bytes = if file.name.contains(SHARDS) { TABLE_BYTES_MAX } else { HEADER_BYTES_MAX };
     let start = destination.open(&file.start(stored_bytes_max(bytes)))?;
     Ok(BlockReader::new(start)?.contents().clone())

@@ -47,7 +47,7 @@ pub struct RebuiltState {
 
 /// The rebuilt states of all groups of a cluster. Each key belongs to exactly one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BuiltCluster {
+pub struct RebuiltCluster {
     /// The root group.
     pub root: RebuiltState,
     /// The other groups, shard 1 first.
@@ -56,7 +56,7 @@ pub struct BuiltCluster {
     pub map: ShardMap,
 }
 
-impl BuiltCluster {
+impl RebuiltCluster {
     /// Returns the time up to which the replayed files are known to contain every write of every
     /// group. The backup location cannot show whether the cluster accepted later writes.
     pub fn complete_until_ms(&self) -> u64 {
@@ -86,7 +86,7 @@ pub fn state_at(
     engine_dir: Option<&Path>,
     take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
     tell: ReportFn<'_>,
-) -> Result<BuiltCluster, ArchiveError> {
+) -> Result<RebuiltCluster, ArchiveError> {
     let mut groups = if target == Target::End {
         groups_strict(destination, cluster)?
     } else {
@@ -103,8 +103,13 @@ pub fn state_at(
     let shards = shards_in_backups(&groups, &aim);
     let ways = groups.iter().take(usize::from(shards) + 1).map(|group| {
         aim.warn_about(group.shard);
-        let search =
-            FileSearch { destination, root: cluster, group, target: aim.of(group.shard), shards };
+        let search = ReplayPlanner {
+            destination,
+            root: cluster,
+            group,
+            target: aim.of(group.shard),
+            shards,
+        };
         search.way().map_err(|error| error.in_group(group))
     });
     let mut ways = ways.collect::<Result<Vec<_>, _>>().map_err(with_times)?.into_iter();
@@ -115,7 +120,7 @@ pub fn state_at(
         let unknown = Group::of_shard(cluster, shard);
         let group = groups.get(usize::from(shard.0)).unwrap_or(&unknown);
         let search =
-            FileSearch { destination, root: cluster, group, target: aim.of(shard), shards };
+            ReplayPlanner { destination, root: cluster, group, target: aim.of(shard), shards };
         let way = match (ways.next(), forks.start_of(shard)) {
             (Some(way), _) => Ok(way),
             (None, Some(start)) => {
@@ -135,7 +140,7 @@ pub fn state_at(
     let root = all.remove(0);
     let cause = "the restore target is in the middle of a shard split, when not every key has \
                  exactly one owner";
-    BuiltCluster::new(root, all)
+    RebuiltCluster::new(root, all)
         .ok_or_else(|| with_times(ArchiveError::Unreachable(cause.to_owned())))
 }
 
@@ -193,13 +198,13 @@ fn with_nearest(cause: &str, targets: &[String]) -> ArchiveError {
 
 /// Builds the state of one group.
 fn build(
-    search: &FileSearch<'_>,
+    search: &ReplayPlanner<'_>,
     (start, way): (ReplayStart, ReplayPath),
     (backups, forks): (&mut BackupLoader<'_>, &mut ShardSplits),
     take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
     tell: ReportFn<'_>,
 ) -> Result<RebuiltState, ArchiveError> {
-    let (FileSearch { destination, root, group, target, .. }, from) = (*search, start.state);
+    let (ReplayPlanner { destination, root, group, target, .. }, from) = (*search, start.state);
     let end = group.end_after(destination, from)?;
     let mut replay = start
         .load(root, backups, tell)
@@ -240,7 +245,7 @@ fn build(
 
 /// Finds the files needed for a target by their names, before any large file is read.
 #[derive(Clone, Copy)]
-struct FileSearch<'a> {
+struct ReplayPlanner<'a> {
     destination: &'a dyn Destination,
     /// The id of the whole cluster.
     root: &'a str,
@@ -250,7 +255,7 @@ struct FileSearch<'a> {
     shards: u16,
 }
 
-impl<'a> FileSearch<'a> {
+impl<'a> ReplayPlanner<'a> {
     /// Returns the last backup before the target, and its position.
     fn backup(&self) -> Result<Option<(&'a File, RecoveryPoint)>, ArchiveError> {
         for backup in self.group.backups.iter().rev().filter(|(it, _)| it.shards <= self.shards) {

@@ -11,7 +11,7 @@ use quorate_api::backup::RecoveryStart;
 use quorate_api::backup::archive::UploadRequest;
 use quorate_api::shards::{ShardMap, Slots};
 use quorate_offline::archive::ReplayState;
-use quorate_offline::backup::Part;
+use quorate_offline::backup::ShardSummary;
 
 use super::listing::{reach, way_from};
 use super::*;
@@ -137,7 +137,7 @@ fn a_log_that_is_ahead_shows_in_the_end_of_the_archive_or_in_a_backup() {
     let (name, file) = listing::backups_of(&place, cluster).unwrap().remove(0);
     let mut contents = contents_of(&place, &file).unwrap();
     contents.header.taken_ms = end.at_ms - 90_000;
-    contents.shards.push(Part { state: *end, keys: 0 });
+    contents.shards.push(ShardSummary { state: *end, keys: 0 });
     contents.map = ShardMap::new(vec![Slots::new(vec![0..=16_383]).unwrap()]).unwrap();
     let name = Name { shards: 1, ..name };
     let root = std::fs::read(dir.path().join(file.name)).unwrap();

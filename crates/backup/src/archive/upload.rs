@@ -22,13 +22,13 @@ const THREADS_MAX: usize = 8;
 /// Uploads a node's archive files, until the node stops.
 #[derive(Debug)]
 pub(crate) struct Uploader {
-    shared: Arc<Shared>,
+    shared: Arc<UploaderState>,
     /// True once the first thread has started, which happens when the first location is set.
     has_started: bool,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct UploaderState {
     /// The backup location for archive requests, or `None` while archiving is disabled.
     place: Mutex<Option<Arc<dyn Destination>>>,
     /// The request queue, and the groups that have been counted for a thread. Any thread handles
@@ -38,7 +38,8 @@ struct Shared {
 
 impl Uploader {
     pub(crate) fn new(errands: mpsc::Receiver<UploadRequest>) -> Self {
-        let shared = Shared { place: Mutex::default(), errands: (errands, BTreeSet::new()).into() };
+        let shared =
+            UploaderState { place: Mutex::default(), errands: (errands, BTreeSet::new()).into() };
         Self { shared: Arc::new(shared), has_started: false }
     }
 
@@ -50,7 +51,7 @@ impl Uploader {
     }
 }
 
-impl Shared {
+impl UploaderState {
     fn start_thread(self: Arc<Self>) -> io::Result<()> {
         let work = move || {
             while let Some(upload_request) = self.next() {

@@ -12,7 +12,7 @@ use quorate_offline::backup::{BackupCounts, DatabaseCounts, ShardCounts};
 
 /// A set of keys whose losses are judged separately. No scope includes the listed caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Scope {
+pub(super) enum KeyScope {
     /// The keys of all databases and namespaces.
     Cluster,
     VersionedKeys,
@@ -43,17 +43,17 @@ impl KeyCountChange {
 pub(super) fn compare(
     earlier: &BackupCounts,
     later: &BackupCounts,
-) -> BTreeMap<Scope, KeyCountChange> {
-    let mut changes = BTreeMap::<Scope, KeyCountChange>::new();
+) -> BTreeMap<KeyScope, KeyCountChange> {
+    let mut changes = BTreeMap::<KeyScope, KeyCountChange>::new();
     let mut flushed = BTreeSet::new();
     for (old, new) in earlier.shards.iter().zip(&later.shards) {
         if old.databases.is_empty() || new.databases.is_empty() {
-            let scope = Scope::Database(old.namespace, main_database(earlier, old));
+            let scope = KeyScope::Database(old.namespace, main_database(earlier, old));
             changes.entry(scope).or_default().add(old.keys, new.keys);
             continue;
         }
         for (db, database) in (0..).zip(&old.databases) {
-            let scope = Scope::Database(old.namespace, db);
+            let scope = KeyScope::Database(old.namespace, db);
             let successor = successor_in(new, database);
             // A shard also discards a database that a split has moved to another namespace.
             let has_moved = || !later.namespaces.under(db, b"").contains(&old.namespace);
@@ -78,9 +78,9 @@ pub(super) fn compare(
         }
         cluster.add(change.before, change.after.min(change.before));
     }
-    changes.insert(Scope::Cluster, cluster);
+    changes.insert(KeyScope::Cluster, cluster);
     if let Some((before, after)) = earlier.versioned_keys.zip(later.versioned_keys) {
-        changes.insert(Scope::VersionedKeys, KeyCountChange { before, after });
+        changes.insert(KeyScope::VersionedKeys, KeyCountChange { before, after });
     }
     changes
 }
@@ -104,17 +104,17 @@ fn inherited_keys(
     earlier: &BackupCounts,
     later: &BackupCounts,
     child: &ShardCounts,
-) -> BTreeMap<Scope, u64> {
+) -> BTreeMap<KeyScope, u64> {
     let namespaces = earlier.namespaces.overlapping(&later.namespaces, child.namespace);
     let mut inherited = BTreeMap::new();
     for parent in earlier.shards.iter().filter(|it| namespaces.contains(&it.namespace)) {
         if parent.databases.is_empty() || child.databases.is_empty() {
-            let scope = Scope::Database(parent.namespace, main_database(later, child));
+            let scope = KeyScope::Database(parent.namespace, main_database(later, child));
             inherited.insert(scope, child.keys);
         }
         for (db, database) in (0..).zip(&parent.databases) {
             if let Some(successor) = successor_in(child, database) {
-                inherited.insert(Scope::Database(parent.namespace, db), successor.keys);
+                inherited.insert(KeyScope::Database(parent.namespace, db), successor.keys);
             }
         }
     }
@@ -155,9 +155,11 @@ pub(super) mod tests {
 
     /// Returns the namespace, the database and the lost keys of each large loss.
     fn losses(earlier: &[ShardCounts], later: &[ShardCounts]) -> Vec<(u8, u8, u64)> {
-        let loss = |(scope, change): (Scope, KeyCountChange)| match scope {
-            Scope::Database(namespace, db) => Some((namespace.number(), db, change.lost_keys(2)?)),
-            Scope::Cluster | Scope::VersionedKeys => None,
+        let loss = |(scope, change): (KeyScope, KeyCountChange)| match scope {
+            KeyScope::Database(namespace, db) => {
+                Some((namespace.number(), db, change.lost_keys(2)?))
+            }
+            KeyScope::Cluster | KeyScope::VersionedKeys => None,
         };
         compare(&cluster(earlier), &cluster(later)).into_iter().filter_map(loss).collect()
     }

@@ -3,7 +3,7 @@
 //! Nothing is recorded about a loss. Instead, the backups that show it are kept as well, so every
 //! member finds the loss again, even after the number of keys has recovered.
 //!
-//! Losses are judged for each [`Scope`], so that a large application cannot hide the loss of a
+//! Losses are judged for each [`KeyScope`], so that a large application cannot hide the loss of a
 //! small application's keys.
 
 use std::cmp::Reverse;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use quorate_offline::backup::{BackupCounts, BackupError};
 
-use super::comparison::{Scope, compare};
+use super::comparison::{KeyScope, compare};
 use crate::{File, Name};
 
 /// A loss may be spread over this many backups.
@@ -31,7 +31,7 @@ type Backups<'a> = &'a [(Name, File)];
 type KeyCounter<'a> = &'a dyn Fn(&File) -> io::Result<Option<BackupCounts>>;
 
 struct Loss<'a> {
-    scope: Scope,
+    scope: KeyScope,
     /// From the last backup before the loss to the first backup that shows it.
     backups: Backups<'a>,
     /// The number of lost keys.
@@ -40,7 +40,7 @@ struct Loss<'a> {
 
 /// The result of comparing the first backup of a window with the other backups.
 #[derive(Default)]
-struct Findings<'a> {
+struct LossReport<'a> {
     losses: Vec<Loss<'a>>,
     /// True if keys are declining, and backups that do not exist yet may show a large loss.
     is_undecided: bool,
@@ -79,7 +79,7 @@ fn protected_files<'a>(
         let age = |name: &Name| Duration::from_millis(now_ms.saturating_sub(name.at_ms));
         backups.last().is_some_and(|(name, _)| age(name) < period)
     };
-    let mut losses = BTreeMap::<Scope, Vec<Loss<'_>>>::new();
+    let mut losses = BTreeMap::<KeyScope, Vec<Loss<'_>>>::new();
     let mut kept = Vec::new();
     let mut outcome = Ok(());
     let mut compared = 0;
@@ -112,8 +112,8 @@ fn protected_files<'a>(
     }
     for (scope, mut losses) in losses {
         let limit = match scope {
-            Scope::Cluster | Scope::VersionedKeys => LOSSES_MAX,
-            Scope::Database(..) => DATABASE_LOSSES_MAX,
+            KeyScope::Cluster | KeyScope::VersionedKeys => LOSSES_MAX,
+            KeyScope::Database(..) => DATABASE_LOSSES_MAX,
         };
         if let Some(later) = losses.get_mut(limit..) {
             later.sort_by_key(|loss| Reverse(loss.keys));
@@ -147,12 +147,12 @@ impl LossDetector<'_> {
 
     /// Finds the losses that begin right after the first backup of `window`: the next backup is
     /// missing more than a tenth of a scope's keys, and it or a later one more than half.
-    fn losses_at_start<'a>(&mut self, window: Backups<'a>) -> io::Result<Findings<'a>> {
-        let mut findings = Findings::default();
+    fn losses_at_start<'a>(&mut self, window: Backups<'a>) -> io::Result<LossReport<'a>> {
+        let mut findings = LossReport::default();
         let Some((_, first)) = window.first() else { return Ok(findings) };
         let before = self.keys(first)?;
         // The scopes that have declined in every comparison so far; `None` before the first one.
-        let mut declining = None::<BTreeSet<Scope>>;
+        let mut declining = None::<BTreeSet<KeyScope>>;
         let mut is_declining = false;
         for (position, (_, file)) in window.iter().enumerate().skip(1) {
             let (backups, _) = window.split_at(position + 1);
@@ -160,7 +160,7 @@ impl LossDetector<'_> {
                 // One of the files is damaged or needs another key, so compare their sizes instead.
                 if file.bytes < first.bytes / 2 {
                     let keys = before.map_or(0, |census| census.counts_without_caches().keys);
-                    findings.losses.push(Loss { scope: Scope::Cluster, backups, keys });
+                    findings.losses.push(Loss { scope: KeyScope::Cluster, backups, keys });
                     return Ok(findings);
                 }
                 if file.bytes < first.bytes - first.bytes / 10 {

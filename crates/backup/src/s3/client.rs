@@ -12,8 +12,8 @@ use quorate_tls::Connector;
 use rusty_s3::{Credentials as Keys, Method, UrlStyle};
 use url::{Position, Url};
 
-use super::exchange::{Exchange, Request, Response, TICK};
-use super::refusal::{self, Cause};
+use super::exchange::{HttpExchange, Request, Response, TICK};
+use super::refusal::{self, FailureKind};
 use super::settings::{AddressingStyle, Settings, amazon_domain};
 
 /// The minimum number of attempts after a retryable failure, however long they take.
@@ -30,10 +30,10 @@ const VALID_SECONDS: u64 = 15 * 60;
 const SKEW_MAX: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns true if transfers must be aborted.
-pub(super) type IsStopped = Arc<dyn Fn() -> bool + Send + Sync>;
+pub(super) type CancelCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// The settings that the client corrects from the server's error responses.
-struct Overrides {
+struct LearnedSettings {
     /// The bucket, including its region and, on AWS, that region's endpoint.
     bucket: rusty_s3::Bucket,
     server_clock_ahead: SignedDuration,
@@ -41,7 +41,7 @@ struct Overrides {
 
 /// A failed attempt of a request.
 struct Failure {
-    cause: Cause,
+    cause: FailureKind,
     kind: ErrorKind,
     why: String,
 }
@@ -51,8 +51,8 @@ pub(super) struct Client {
     settings: Settings,
     /// `None` for plain HTTP.
     connector: Option<Connector>,
-    corrected: Arc<Mutex<Overrides>>,
-    pub(super) is_stopped: IsStopped,
+    corrected: Arc<Mutex<LearnedSettings>>,
+    pub(super) is_stopped: CancelCheck,
 }
 
 impl fmt::Debug for Client {
@@ -85,12 +85,12 @@ impl Client {
             _ if ca.is_some() => return Err("s3-ca requires an endpoint with https://".to_owned()),
             _ => None,
         };
-        let corrected = Overrides { bucket, server_clock_ahead: SignedDuration::ZERO };
+        let corrected = LearnedSettings { bucket, server_clock_ahead: SignedDuration::ZERO };
         let corrected = Arc::new(Mutex::new(corrected));
         Ok(Self { settings, connector, corrected, is_stopped: Arc::new(|| false) })
     }
 
-    fn corrected(&self) -> MutexGuard<'_, Overrides> {
+    fn corrected(&self) -> MutexGuard<'_, LearnedSettings> {
         self.corrected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -145,15 +145,19 @@ impl Client {
     }
 
     /// Returns how long to retry after a failure with `cause`, or `None` if a retry can't help.
-    pub(super) fn patience(&self, request: &Request, cause: Cause) -> Option<Duration> {
+    pub(super) fn patience(&self, request: &Request, cause: FailureKind) -> Option<Duration> {
         let awaits_keys = request.is_transfer && self.settings.credentials.is_renewable();
         Some(match cause {
-            Cause::Permanent => return None,
-            Cause::Transient | Cause::Unreachable if request.is_transfer => PERSISTENTLY,
-            Cause::Expired if awaits_keys => PERSISTENTLY,
-            Cause::WrongKeys if awaits_keys => BRIEFLY,
-            Cause::Transient | Cause::Doubtful => BRIEFLY,
-            Cause::Unreachable | Cause::Expired | Cause::WrongKeys => Duration::ZERO,
+            FailureKind::Permanent => return None,
+            FailureKind::Transient | FailureKind::Unreachable if request.is_transfer => {
+                PERSISTENTLY
+            }
+            FailureKind::Expired if awaits_keys => PERSISTENTLY,
+            FailureKind::WrongKeys if awaits_keys => BRIEFLY,
+            FailureKind::Transient | FailureKind::Doubtful => BRIEFLY,
+            FailureKind::Unreachable | FailureKind::Expired | FailureKind::WrongKeys => {
+                Duration::ZERO
+            }
         })
     }
 
@@ -186,8 +190,9 @@ impl Client {
     fn try_once(&self, request: &Request) -> Result<Response, Failure> {
         let failure = |cause, why| Failure { cause, kind: ErrorKind::Other, why };
         // Retry as for expired credentials, because a file may be empty while a tool renews it.
-        let keys = self.settings.credentials.keys().map_err(|why| failure(Cause::Expired, why))?;
-        let exchange = Exchange {
+        let keys =
+            self.settings.credentials.keys().map_err(|why| failure(FailureKind::Expired, why))?;
+        let exchange = HttpExchange {
             request,
             url: self.signed(request, &keys),
             connector: self.connector.as_ref(),
@@ -195,19 +200,19 @@ impl Client {
             is_stopped: &|| self.must_stop(request),
         };
         let answer = exchange.run().map_err(|error| match error.kind() {
-            ErrorKind::NotConnected => failure(Cause::Unreachable, error.to_string()),
-            ErrorKind::InvalidData => failure(Cause::Permanent, error.to_string()),
-            _ => failure(Cause::Transient, error.to_string()),
+            ErrorKind::NotConnected => failure(FailureKind::Unreachable, error.to_string()),
+            ErrorKind::InvalidData => failure(FailureKind::Permanent, error.to_string()),
+            _ => failure(FailureKind::Transient, error.to_string()),
         })?;
         let Some(mut cause) = refusal::cause(request, &answer) else { return Ok(answer) };
         if self.correct_region(&answer) || self.correct_clock(&answer) {
-            cause = Cause::Doubtful;
-        } else if matches!(cause, Cause::Expired | Cause::WrongKeys) {
+            cause = FailureKind::Doubtful;
+        } else if matches!(cause, FailureKind::Expired | FailureKind::WrongKeys) {
             self.settings.credentials.forget();
         }
         let kind = match (answer.status, cause) {
             (StatusCode::NOT_FOUND, _) => ErrorKind::NotFound,
-            (StatusCode::FORBIDDEN, Cause::Permanent) => ErrorKind::PermissionDenied,
+            (StatusCode::FORBIDDEN, FailureKind::Permanent) => ErrorKind::PermissionDenied,
             _ => ErrorKind::Other,
         };
         Err(Failure { cause, kind, why: refusal::text(request, &answer, &keys) })
@@ -242,7 +247,7 @@ impl Client {
             pairs.sort_unstable();
             pairs
         }
-        let (Overrides { bucket, server_clock_ahead }, now) =
+        let (LearnedSettings { bucket, server_clock_ahead }, now) =
             (&*self.corrected(), Timestamp::now());
         rusty_s3::signing::sign(
             &now.checked_add(*server_clock_ahead).unwrap_or(now),

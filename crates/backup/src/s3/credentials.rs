@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use jiff::Timestamp;
 use rusty_s3::Credentials as Keys;
 
-use self::cache::KeyCache;
-use self::role::Role;
+use self::cache::CredentialCache;
+use self::role::RoleCredentials;
 pub use self::role::RoleSource;
 use super::profile::{self, DEFAULT, Section, Sections};
 
@@ -28,7 +28,7 @@ const LISTED_MAX: usize = 8;
 
 /// How a credentials file was chosen, which determines whether it must exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum FileOrigin {
     /// A Quorate setting names the file.
     Setting,
     /// The file is in a location that the AWS tools use.
@@ -39,7 +39,7 @@ pub(super) enum Origin {
 pub(super) struct Profile {
     pub(super) name: String,
     /// The files, in descending order of precedence.
-    files: Vec<(PathBuf, Origin)>,
+    files: Vec<(PathBuf, FileOrigin)>,
     /// The cached contents of the files that are pipes, which can be read only once.
     piped: Mutex<Vec<(PathBuf, Sections)>>,
 }
@@ -47,7 +47,7 @@ pub(super) struct Profile {
 /// The parsed contents of one credentials or configuration file.
 pub(super) struct ParsedFile {
     pub(super) path: String,
-    origin: Origin,
+    origin: FileOrigin,
     pub(super) sections: Sections,
 }
 
@@ -73,7 +73,7 @@ fn keys_in(section: &Section) -> Result<Option<Keys>, &'static str> {
 }
 
 impl Profile {
-    pub(super) fn new(name: String, files: Vec<(PathBuf, Origin)>) -> Self {
+    pub(super) fn new(name: String, files: Vec<(PathBuf, FileOrigin)>) -> Self {
         Self { name, files, piped: Mutex::default() }
     }
 
@@ -89,7 +89,7 @@ impl Profile {
             let opened = match File::open(file) {
                 Ok(opened) => opened,
                 // A service often has no home directory, or no permission to access it.
-                Err(error) if origin == Origin::Usual && is_absent(error.kind()) => continue,
+                Err(error) if origin == FileOrigin::Usual && is_absent(error.kind()) => continue,
                 Err(error) => return Err(format!("{path}: {error}")),
             };
             let sections = profile::read(&opened).map_err(|why| format!("{path}: {why}"))?;
@@ -123,7 +123,7 @@ impl Profile {
         };
         for (file, section) in &sections {
             // Keys next to `role_arn` only serve to assume the role, and are a different identity.
-            if let Some(refusal) = with("role_arn").filter(|_| file.origin == Origin::Usual) {
+            if let Some(refusal) = with("role_arn").filter(|_| file.origin == FileOrigin::Usual) {
                 return Err(refusal);
             }
             let keys = keys_in(section).map_err(|why| format!("{} {why}", file.path))?;
@@ -152,7 +152,7 @@ impl Profile {
         if !others.is_empty() {
             let others = Vec::from_iter(others.into_iter().take(LISTED_MAX)).join(", ");
             text += &format!("; set s3-profile to select another profile: {others}");
-        } else if self.files.iter().any(|(_, origin)| *origin == Origin::Setting) {
+        } else if self.files.iter().any(|(_, origin)| *origin == FileOrigin::Setting) {
             text += "; the file must have the format of ~/.aws/credentials, or contain the output \
                      of `aws configure export-credentials`";
         } else if self.name == DEFAULT {
@@ -174,8 +174,8 @@ pub(super) struct Credentials(Source);
 enum Source {
     /// A profile, whose files are reread for each request so that keys can change without a
     /// restart.
-    Profile(Arc<Profile>, Arc<KeyCache>),
-    Role(Arc<Role>),
+    Profile(Arc<Profile>, Arc<CredentialCache>),
+    Role(Arc<RoleCredentials>),
     Fixed(Keys),
 }
 
@@ -198,7 +198,7 @@ impl Credentials {
         bucket_region: &str,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
-        Ok(Self(Source::Role(Arc::new(Role::new(source, bucket_region, variable)?))))
+        Ok(Self(Source::Role(Arc::new(RoleCredentials::new(source, bucket_region, variable)?))))
     }
 
     /// Reads credentials from the standard AWS variables. Returns `None` if there is no access key.

@@ -104,7 +104,7 @@ impl Response {
     }
 }
 
-pub(super) struct Exchange<'a> {
+pub(super) struct HttpExchange<'a> {
     pub(super) request: &'a Request,
     /// The signed URL. It contains the signature and the session token, so errors must not show it.
     pub(super) url: Url,
@@ -114,7 +114,7 @@ pub(super) struct Exchange<'a> {
     pub(super) is_stopped: &'a (dyn Fn() -> bool + Sync),
 }
 
-impl Exchange<'_> {
+impl HttpExchange<'_> {
     /// Performs the request on a separate thread, because the calling thread may be inside an
     /// executor.
     ///
@@ -188,7 +188,7 @@ fn broken(error: hyper::Error) -> io::Error {
 }
 
 struct Watchdog<'a> {
-    exchange: &'a Exchange<'a>,
+    exchange: &'a HttpExchange<'a>,
     began: Instant,
     moved: Rc<Cell<Instant>>,
 }

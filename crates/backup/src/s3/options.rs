@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use url::Url;
 
-use super::credentials::{Credentials, Origin, ParsedFile, Profile, RoleSource};
+use super::credentials::{Credentials, FileOrigin, ParsedFile, Profile, RoleSource};
 use super::profile::{DEFAULT, unquoted};
 use super::settings::{AddressingStyle, Encryption, Settings, endpoint, region};
 
@@ -122,14 +122,14 @@ impl Options {
         let usual = |name: &str, file: &str| {
             let in_home = || Some(Path::new(&variable("HOME")?).join(".aws").join(file));
             let path = variable(name).map(|path| expanded(&path, variable)).or_else(in_home);
-            path.map(|path| (path, Origin::Usual))
+            path.map(|path| (path, FileOrigin::Usual))
         };
         let config = usual("AWS_CONFIG_FILE", "config");
         let files = match &self.credentials_file {
             // Read the AWS config only on request, so that a node's settings work for any user.
             Some(file) => {
                 let is_meant = self.profile.is_some() || variable("AWS_CONFIG_FILE").is_some();
-                [Some((file.clone(), Origin::Setting)), config.filter(|_| is_meant)]
+                [Some((file.clone(), FileOrigin::Setting)), config.filter(|_| is_meant)]
             }
             None => [usual("AWS_SHARED_CREDENTIALS_FILE", "credentials"), config],
         };

@@ -10,7 +10,7 @@ const MESSAGE_CHARS_MAX: usize = 200;
 
 /// The kinds of failures that are treated differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum FailureKind {
     /// A retry would get the same response.
     Permanent,
     /// The connection could not be established. Outside a transfer, the cause is usually a wrong
@@ -27,32 +27,34 @@ pub(super) enum Cause {
 }
 
 /// Classifies a response, or returns `None` if it is a success.
-pub(super) fn cause(request: &Request, answer: &Response) -> Option<Cause> {
+pub(super) fn cause(request: &Request, answer: &Response) -> Option<FailureKind> {
     let status = answer.status.as_u16();
     if answer.status.is_success() {
         let is_content = request.headers.iter().any(|(name, _)| *name == "range");
         // A long operation may fail, or be interrupted, after the status 200 was sent.
         match answer.xml().map(|xml| xml.root_element().has_tag_name("Error")) {
             Some(true) if !is_content => {}
-            None if request.work_bytes > 0 => return Some(Cause::Transient),
+            None if request.work_bytes > 0 => return Some(FailureKind::Transient),
             _ => return None,
         }
     }
     Some(match (answer.text("Code").unwrap_or_default().as_str(), status) {
-        ("ExpiredToken" | "TokenRefreshRequired", _) => Cause::Expired,
-        ("InvalidAccessKeyId" | "InvalidToken" | "SignatureDoesNotMatch", _) => Cause::WrongKeys,
+        ("ExpiredToken" | "TokenRefreshRequired", _) => FailureKind::Expired,
+        ("InvalidAccessKeyId" | "InvalidToken" | "SignatureDoesNotMatch", _) => {
+            FailureKind::WrongKeys
+        }
         // A response to HEAD has no body, and therefore no error code.
-        (_, 400 | 403) if matches!(request.method, Method::Head) => Cause::WrongKeys,
+        (_, 400 | 403) if matches!(request.method, Method::Head) => FailureKind::WrongKeys,
         ("InternalError" | "ServiceUnavailable" | "SlowDown" | "KMS.ThrottlingException", _)
         | ("RequestTimeout" | "IncompleteBody", _)
-        | ("OperationAborted" | "ConditionalRequestConflict", _) => Cause::Transient,
-        ("BadDigest", _) | (_, 200..300) => Cause::Doubtful,
+        | ("OperationAborted" | "ConditionalRequestConflict", _) => FailureKind::Transient,
+        ("BadDigest", _) | (_, 200..300) => FailureKind::Doubtful,
         // An earlier completion whose response was lost may still be in progress.
-        ("NoSuchUpload", _) if matches!(request.method, Method::Post) => Cause::Doubtful,
+        ("NoSuchUpload", _) if matches!(request.method, Method::Post) => FailureKind::Doubtful,
         // Not implemented, another version of HTTP, no space.
-        (_, 501 | 505 | 507) => Cause::Permanent,
-        (_, 408 | 429 | 500..600) => Cause::Transient,
-        _ => Cause::Permanent,
+        (_, 501 | 505 | 507) => FailureKind::Permanent,
+        (_, 408 | 429 | 500..600) => FailureKind::Transient,
+        _ => FailureKind::Permanent,
     })
 }
 
@@ -77,8 +79,8 @@ pub(super) fn text(request: &Request, answer: &Response, keys: &Keys) -> String 
     let text = text.trim_end_matches([' ', '.']);
     let is_write = matches!(request.method, Method::Put | Method::Post);
     let advice = match (cause(request, answer), answer.status) {
-        (Some(Cause::Expired), _) => "renew the credentials",
-        (Some(Cause::WrongKeys), _) => "check the credentials",
+        (Some(FailureKind::Expired), _) => "renew the credentials",
+        (Some(FailureKind::WrongKeys), _) => "check the credentials",
         _ if text.contains("InvalidObjectState") => {
             "the object is in a cold storage class: retrieve it first, for example with `aws s3api \
              restore-object`"

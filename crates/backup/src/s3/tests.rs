@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::exchange::{Exchange, Response};
-use super::refusal::Cause;
+use super::exchange::{HttpExchange, Response};
+use super::refusal::FailureKind;
 use super::*;
 
 const BEGUN: (u16, &str) = (200, "<R><UploadId>u</UploadId></R>");
@@ -125,7 +125,7 @@ fn the_retry_duration_depends_on_the_error_and_the_request() {
         let found = [(&renewed, &list), (&renewed, &part), (&fixed, &part)].map(seconds);
         assert_eq!(found, expected.map_or([None; 3], |it| it.map(Some)), "{status} {code}");
     }
-    assert_eq!(fixed.client.patience(&list, Cause::Unreachable), Some(Duration::ZERO));
+    assert_eq!(fixed.client.patience(&list, FailureKind::Unreachable), Some(Duration::ZERO));
 }
 
 #[test]
@@ -207,7 +207,8 @@ fn a_request_to_an_unresponsive_server_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = endpoint(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     let (request, silence) = (&Request::new("list", Method::Get, String::new()), Duration::ZERO);
-    let outcome = Exchange { request, url, connector: None, silence, is_stopped: &|| false }.run();
+    let outcome =
+        HttpExchange { request, url, connector: None, silence, is_stopped: &|| false }.run();
     assert!(outcome.is_err_and(|error| error.to_string().contains("no answer within")));
 }
 

@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 const NOTE_TRIES: usize = 3;
 
-pub(super) struct HistoryClient {
+pub(super) struct RecordClient {
     node: Handle,
     executor: Executor,
     /// A random token that identifies this process in the record.
@@ -32,7 +32,7 @@ pub(super) fn add_failure(history: &mut History, by: &str, reason: &str, at_ms: 
     history.failures_in_a_row += 1;
 }
 
-impl HistoryClient {
+impl RecordClient {
     pub(super) fn new(node: Handle) -> io::Result<Self> {
         let (env, now) = (quorate_env::real::env(), Instant::now());
         let (token, clock) = (env.rng.next_u64(), (env.clock.wall_ms(), now));
@@ -109,7 +109,7 @@ impl HistoryClient {
         self.write(seen.version, due_ms, &history)
     }
 
-    /// Like [`HistoryClient::read`], but fails unless this process still holds the claim.
+    /// Like [`RecordClient::read`], but fails unless this process still holds the claim.
     fn read_own(&mut self) -> Result<(Status, BackupStatus), String> {
         let (status, backup) = self.read()?;
         let is_own = backup.history.maker.as_ref().is_some_and(|it| it.token == self.token);

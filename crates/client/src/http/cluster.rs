@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_env::Env;
 use serde_json::Value;
 
-use super::{HttpResponse, Server};
-use crate::{Login, Nodes};
+use super::{HttpResponse, NodeEndpoint};
+use crate::{FailoverList, Login};
 
 /// The nodes of a cluster, with the network and credentials for reaching them.
 #[derive(Debug)]
@@ -14,15 +14,15 @@ pub struct Cluster {
     /// The network, which may have TLS, and the clock.
     pub env: Env,
     /// The node addresses, one of which is in use.
-    pub nodes: Nodes,
+    pub nodes: FailoverList,
     /// The credentials, which apply to all nodes.
     pub login: Option<Login>,
 }
 
 impl Cluster {
     /// The node at `addr`.
-    pub fn server(&self, addr: &str) -> Server {
-        Server { addr: addr.to_owned(), login: self.login.clone() }
+    pub fn server(&self, addr: &str) -> NodeEndpoint {
+        NodeEndpoint { addr: addr.to_owned(), login: self.login.clone() }
     }
 
     async fn ask_at(

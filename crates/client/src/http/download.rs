@@ -7,14 +7,14 @@ use std::time::Duration;
 use quorate_env::{Net, Stream};
 use tokio::io::AsyncReadExt as _;
 
-use super::Server;
+use super::NodeEndpoint;
 use crate::advice;
 
 /// The download fails if the node sends nothing for this long.
 const PATIENCE: Duration = Duration::from_secs(60);
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
-impl Server {
+impl NodeEndpoint {
     /// Requests the backup at `path`. Returns the connection, and the body bytes that arrived with
     /// the response headers.
     ///

@@ -8,7 +8,7 @@ use quorate_env::Env;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::{Cluster, HttpResponse, PATIENCE, Server};
+use super::{Cluster, HttpResponse, NodeEndpoint, PATIENCE};
 
 /// A request whose response contains a `T`. The module [`operations`](super::operations) has a
 /// constructor for each route.
@@ -93,7 +93,7 @@ impl<T: DeserializeOwned> Operation<T> {
     }
 }
 
-impl Server {
+impl NodeEndpoint {
     /// Sends `operation` to this node once.
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl Server {
         self.call_within(env, operation, PATIENCE).await
     }
 
-    /// Like [`Server::call`], with the timeout `limit`.
+    /// Like [`NodeEndpoint::call`], with the timeout `limit`.
     ///
     /// # Errors
     /// The operation has failed. The error's text starts with the node's address.

@@ -7,7 +7,7 @@ use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::{MemberPolicy, QuorumCheck};
 use quorate_cluster::documents::binary::Binary;
-use quorate_cluster::documents::changes::{Balance, Changes};
+use quorate_cluster::documents::changes::{BalanceResponse, Changes};
 use quorate_cluster::documents::keys::{KeyPage, ListedKey, MemoryUsages};
 use quorate_cluster::documents::members::Membership;
 use quorate_cluster::documents::memory::{CacheList, QuotaList};
@@ -16,7 +16,7 @@ use quorate_cluster::documents::plan::Plan;
 use quorate_cluster::documents::policy::PolicyView;
 use quorate_cluster::documents::prefix::Prefixes;
 use quorate_cluster::documents::shards::ShardList;
-use quorate_cluster::plan::{Change, Selection};
+use quorate_cluster::plan::{NamespaceChange, ProposalFilter};
 use serde_json::{Value, json};
 
 use super::{EmptyResponse, Operation, percent_encoded, segment};
@@ -144,7 +144,7 @@ impl GrowRequest<'_> {
 }
 
 /// Plans moves that distribute the shards evenly, and starts them unless this is a dry run.
-pub fn balance(is_dry_run: bool) -> Operation<Balance> {
+pub fn balance(is_dry_run: bool) -> Operation<BalanceResponse> {
     Operation::new(format!("POST /v1/cluster/shards/balance?dry_run={is_dry_run}"), Value::Null)
 }
 
@@ -165,13 +165,13 @@ fn watch_traffic(duration: Duration, body: Value) -> Operation<Plan> {
 }
 
 /// Watches the traffic for `duration`, and proposes splits.
-pub fn plan_splits(duration: Duration, selection: Selection) -> Operation<Plan> {
-    let all = (selection == Selection::All).then_some(true.into());
+pub fn plan_splits(duration: Duration, selection: ProposalFilter) -> Operation<Plan> {
+    let all = (selection == ProposalFilter::All).then_some(true.into());
     watch_traffic(duration, with_field(json!({}), "all", all))
 }
 
 /// Watches the traffic for `duration`, and reports the requests that `change` would break.
-pub fn check_split(duration: Duration, change: Change<'_>) -> Operation<Plan> {
+pub fn check_split(duration: Duration, change: NamespaceChange<'_>) -> Operation<Plan> {
     let prefixes = Prefixes::from(change.prefixes);
     watch_traffic(duration, json!({ "prefixes": prefixes, "spread": change.spreads }))
 }

@@ -6,7 +6,7 @@ use quorate_resp::Value;
 
 use super::connection::{Connection, Endpoint, encoded, is_temporary};
 use crate::halt::{Outcome, StepError};
-use crate::{Attempt, Nodes, shown};
+use crate::{Attempt, FailoverList, shown};
 
 /// A function that prepares each new connection, and returns the addresses of any other nodes that
 /// it discovers.
@@ -15,14 +15,14 @@ pub type ConnectHook = fn(&mut Connection) -> Outcome<Vec<String>>;
 /// The nodes of a cluster, and the connection to the one in use.
 #[derive(Debug)]
 pub struct Cluster {
-    nodes: Nodes,
-    link: Link,
+    nodes: FailoverList,
+    link: ConnectionState,
     /// The database that each new connection selects.
     pub db: u8,
 }
 
 #[derive(Debug)]
-struct Link {
+struct ConnectionState {
     way_in: Endpoint,
     greeting: ConnectHook,
     connection: Option<Connection>,
@@ -38,7 +38,7 @@ pub fn unexpected(reply: &Value) -> StepError {
     })
 }
 
-impl Link {
+impl ConnectionState {
     /// Does `work` on the open connection, or on a new one to `addr`.
     fn work<T>(
         &mut self,
@@ -68,14 +68,14 @@ impl Cluster {
 
     /// Like `new`, and runs `greeting` on each new connection.
     pub fn greeted(way_in: Endpoint, addrs: Vec<String>, greeting: ConnectHook) -> Self {
-        let link = Link { way_in, greeting, connection: None, learned: Vec::new() };
-        Self { nodes: Nodes::new(addrs), link, db: 0 }
+        let link = ConnectionState { way_in, greeting, connection: None, learned: Vec::new() };
+        Self { nodes: FailoverList::new(addrs), link, db: 0 }
     }
 
     /// Returns a client for the same nodes that uses a separate connection.
     #[must_use]
     pub fn another(&self) -> Self {
-        let Link { way_in, greeting, .. } = &self.link;
+        let ConnectionState { way_in, greeting, .. } = &self.link;
         let (nodes, db) = (self.nodes.clone(), self.db);
         Self { nodes, db, ..Self::greeted(way_in.clone(), Vec::new(), *greeting) }
     }

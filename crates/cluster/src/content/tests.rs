@@ -10,12 +10,12 @@ use std::path::Path;
 use super::{Content, Kind, alternatives};
 
 /// Some declared names, separated by spaces, and the content that they store.
-type Row = (&'static str, Option<Content>);
+type ContentMapping = (&'static str, Option<Content>);
 
 const INTERNAL: Option<Content> = None;
 
 /// The key spaces. All data types share their spaces, and [`Content::Keys`] contains the type.
-const SPACES: &[Row] = &[
+const SPACES: &[ContentMapping] = &[
     ("META SUB SLOT EXPIRY FIELDS", Some(Content::Keys(Kind::String))),
     ("PRESENT PAST CHANGES", Some(Content::VersionedKeys)),
     ("LEASE_KEYS LEASES DEADLINES", Some(Content::Leases)),
@@ -23,7 +23,7 @@ const SPACES: &[Row] = &[
     ("SYSTEM", INTERNAL),
 ];
 
-const SYSTEM_RECORDS: &[Row] = &[
+const SYSTEM_RECORDS: &[ContentMapping] = &[
     ("VERSIONED", Some(Content::VersionedKeys)),
     ("INDEX_SCHEMA INDEX_STATE", Some(Content::SearchIndexes)),
     ("FUNCTIONS", Some(Content::Functions)),
@@ -39,20 +39,20 @@ const SYSTEM_RECORDS: &[Row] = &[
     ("NODE", INTERNAL),
 ];
 
-const CATALOG: &[Row] = &[
+const CATALOG: &[ContentMapping] = &[
     ("members", Some(Content::Members)),
     ("shards split", Some(Content::ShardLayout)),
     ("presentation", Some(Content::ReplicatedSettings)),
     ("forked_at format taken_over", INTERNAL),
 ];
 
-const MEMBERS: &[Row] = &[
+const MEMBERS: &[ContentMapping] = &[
     ("present gone zones", Some(Content::Members)),
     ("policy", Some(Content::MemberPolicy)),
     ("forking highest_in_split", INTERNAL),
 ];
 
-const LAYOUT: &[Row] = &[
+const LAYOUT: &[ContentMapping] = &[
     ("map placement wanted_shards wanted_prefixes", Some(Content::ShardLayout)),
     ("quotas", Some(Content::Quotas)),
     ("version initial_members initial_shards initial_format", INTERNAL),

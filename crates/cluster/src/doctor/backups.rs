@@ -7,7 +7,7 @@ use quorate_api::backup::archive::{ArchiveStatus, RecoveryPoint};
 use quorate_api::backup::{BackupStatus, History, Schedule};
 use quorate_env::calendar;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::{Report, ReportedAlarm};
 
 const WHAT: &str = "backups";
@@ -86,7 +86,7 @@ fn of_archive(answered: &[&Report]) -> Option<Finding> {
     Some(match &archive.failure {
         Some(failure) => {
             let advice = "fix the reported error; the nodes retry archiving automatically";
-            Finding::new("archive", State::Wrong, format!("{failure}; {found}"), advice)
+            Finding::new("archive", Severity::Wrong, format!("{failure}; {found}"), advice)
         }
         None => Finding::well("archive", found),
     })
@@ -120,13 +120,15 @@ pub(super) fn findings(answered: &[&Report], alarms: &[&ReportedAlarm]) -> Vec<F
     let of_record = finding(answered);
     // The failure and overdue alarms derive from the backup history, whose finding already covers
     // them in more detail.
-    let has_those = of_record.as_ref().is_some_and(|finding| finding.state == State::Wrong);
+    let has_those = of_record.as_ref().is_some_and(|finding| finding.state == Severity::Wrong);
     let is_told = |it: &ReportedAlarm| {
         has_those && (it.is(AlarmKind::BackupFailed) || it.is(AlarmKind::BackupOverdue))
     };
-    let of_record = of_record.filter(|finding| alarms.is_empty() || finding.state != State::Well);
+    let of_record =
+        of_record.filter(|finding| alarms.is_empty() || finding.state != Severity::Well);
     let untold = alarms.iter().filter(|alarm| !is_told(alarm));
-    let untold = untold.map(|alarm| Finding::new(WHAT, State::Wrong, &alarm.text, &alarm.advice));
+    let untold =
+        untold.map(|alarm| Finding::new(WHAT, Severity::Wrong, &alarm.text, &alarm.advice));
     let is_of_archive =
         |it: &&ReportedAlarm| it.is(AlarmKind::ArchiveOverdue) || it.is(AlarmKind::ArchiveGap);
     let of_archive = of_archive(answered).filter(|_| !alarms.iter().any(is_of_archive));
@@ -156,7 +158,7 @@ fn finding(answered: &[&Report]) -> Option<Finding> {
         None if has_moved => format!("there is no successful backup in {place} yet; {good}"),
         None => good,
     };
-    let state = if backup.is_overdue { State::Wrong } else { State::Advice };
+    let state = if backup.is_overdue { Severity::Wrong } else { Severity::Advice };
     let overdue = if backup.is_overdue { "overdue: " } else { "" };
     if (1..FORMAT).contains(&report.format) {
         let found = format!("{overdue}scheduled backups require cluster format {FORMAT}");
@@ -169,7 +171,7 @@ fn finding(answered: &[&Report]) -> Option<Finding> {
             failure.by, failure.reason
         );
         let advice = "fix the reported error; the nodes retry the backup automatically";
-        return Some(Finding::new(WHAT, State::Wrong, found, advice));
+        return Some(Finding::new(WHAT, Severity::Wrong, found, advice));
     }
     if backup.is_overdue {
         let advice = "check the nodes' logs: a backup requires a majority of voters, and must \
@@ -194,7 +196,7 @@ fn finding(answered: &[&Report]) -> Option<Finding> {
 mod tests {
     use super::*;
 
-    fn found(members: &[&str]) -> Option<(State, String)> {
+    fn found(members: &[&str]) -> Option<(Severity, String)> {
         let report = |lines| Report::parse(&format!("raft_role:follower\n{lines}")).unwrap();
         let reports = Vec::from_iter(members.iter().map(report));
         let reports = Vec::from_iter(&reports);
@@ -213,11 +215,11 @@ mod tests {
         };
         let span = "the archive can restore 1970-01-01 00:00:01 UTC to 1970-01-01 00:01:00 UTC";
         let good = "backup_restorable_from_ms:1000\nbackup_restorable_to_ms:60000";
-        assert_eq!(of_archive(good), (State::Well, span.to_owned()));
+        assert_eq!(of_archive(good), (Severity::Well, span.to_owned()));
         let failed = format!("{good}\nbackup_archive_failure:403");
-        assert_eq!(of_archive(&failed), (State::Wrong, format!("403; {span}")));
+        assert_eq!(of_archive(&failed), (Severity::Wrong, format!("403; {span}")));
         let overdue = format!("{failed}\nalarm_archive_overdue:late");
-        assert_eq!(of_archive(&overdue), (State::Wrong, "late".to_owned()));
+        assert_eq!(of_archive(&overdue), (Severity::Wrong, "late".to_owned()));
     }
 
     #[test]
@@ -231,34 +233,38 @@ mod tests {
         let old = format!("{good}\ncluster_format:2");
         assert_eq!(found(&[""]), None);
         for (members, state, words) in [
-            (&[good][..], State::Well, "is f in s3://b, created by n2"),
-            (&[&failed], State::Wrong, "n3 has failed to create a backup: 403: no"),
-            (&[&format!("{failed}\nalarm_backup_failed:x")], State::Wrong, "n3 has failed"),
-            (&["alarm_backup_failed:elsewhere"], State::Wrong, "elsewhere"),
-            (&[good, &format!("{good}\nalarm_backup_on_data_volume:n2")], State::Wrong, "n2"),
-            (&[&overdue], State::Wrong, "overdue: n3 has failed"),
-            (&[&newer, &overdue], State::Well, "is f"),
-            (&[good, "node_id:n1"], State::Advice, "n1 has no backup schedule"),
+            (&[good][..], Severity::Well, "is f in s3://b, created by n2"),
+            (&[&failed], Severity::Wrong, "n3 has failed to create a backup: 403: no"),
+            (&[&format!("{failed}\nalarm_backup_failed:x")], Severity::Wrong, "n3 has failed"),
+            (&["alarm_backup_failed:elsewhere"], Severity::Wrong, "elsewhere"),
+            (&[good, &format!("{good}\nalarm_backup_on_data_volume:n2")], Severity::Wrong, "n2"),
+            (&[&overdue], Severity::Wrong, "overdue: n3 has failed"),
+            (&[&newer, &overdue], Severity::Well, "is f"),
+            (&[good, "node_id:n1"], Severity::Advice, "n1 has no backup schedule"),
             (
                 &[&with("destination:/d")],
-                State::Advice,
+                Severity::Advice,
                 "in /d yet; the last successful backup is f in s3:",
             ),
-            (&[&with("endpoint:h:1")], State::Advice, "no successful backup in s3://b at h:1 yet"),
-            (&[good, &with("destination:/d")], State::Advice, "differ in backup-to; the last"),
-            (&[good, &with("endpoint:h:1")], State::Advice, "differ in s3-endpoint"),
-            (&[good, &with("every_ms:1")], State::Advice, "differ in backup-every"),
-            (&[good, &with("max_age_ms:1")], State::Advice, "differ in backup-max-age"),
-            (&[good, &with("archive_every_ms:1")], State::Advice, "differ in archive-every"),
-            (&[good, &with("keep_daily:7")], State::Advice, "differ in backup-keep-daily"),
-            (&[good, &with("keep_before_loss_ms:0")], State::Well, "is f"),
+            (
+                &[&with("endpoint:h:1")],
+                Severity::Advice,
+                "no successful backup in s3://b at h:1 yet",
+            ),
+            (&[good, &with("destination:/d")], Severity::Advice, "differ in backup-to; the last"),
+            (&[good, &with("endpoint:h:1")], Severity::Advice, "differ in s3-endpoint"),
+            (&[good, &with("every_ms:1")], Severity::Advice, "differ in backup-every"),
+            (&[good, &with("max_age_ms:1")], Severity::Advice, "differ in backup-max-age"),
+            (&[good, &with("archive_every_ms:1")], Severity::Advice, "differ in archive-every"),
+            (&[good, &with("keep_daily:7")], Severity::Advice, "differ in backup-keep-daily"),
+            (&[good, &with("keep_before_loss_ms:0")], Severity::Well, "is f"),
             (
                 &[&with("keep_before_loss_ms:0"), &with("keep_before_loss_ms:1000")],
-                State::Advice,
+                Severity::Advice,
                 "differ in backup-keep-before-loss",
             ),
-            (&[&with("keep:1"), &failed], State::Wrong, "differ in backup-keep"),
-            (&[&old], State::Advice, "format 3"),
+            (&[&with("keep:1"), &failed], Severity::Wrong, "differ in backup-keep"),
+            (&[&old], Severity::Advice, "format 3"),
         ] {
             let (is, text) = found(members).unwrap();
             assert!(is == state && text.contains(words), "{is:?}: {text}");

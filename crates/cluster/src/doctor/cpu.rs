@@ -2,7 +2,7 @@
 
 use quorate_env::{CpuLoad, ThreadLoad};
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::Report;
 
 /// The utilization at which a thread counts as saturated. It is below 100, because even a saturated
@@ -59,7 +59,7 @@ pub(super) fn bottleneck(report: &Report) -> Option<Finding> {
             advice_for(name, report),
         )
     };
-    Some(Finding::new(&format!("{} CPU", report.id), State::Advice, found, advice))
+    Some(Finding::new(&format!("{} CPU", report.id), Severity::Advice, found, advice))
 }
 
 fn busy_percent(thread: &ThreadLoad) -> u64 {

@@ -7,7 +7,7 @@ use quorate_api::acl::{DEFAULT_USER, ROOT};
 use quorate_api::load::RECENT_SECONDS;
 use quorate_api::{duration, size};
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::load::{NodeLoad, REDACTED, UserUsage};
 use super::report::Report;
 
@@ -52,7 +52,7 @@ fn heaviest_writer(id: &str, load: &NodeLoad) -> Option<Finding> {
         user.label,
         duration::rounded(user.write_wait)
     );
-    Some(Finding::new(&format!("{id} write load"), State::Advice, found, advice(user)))
+    Some(Finding::new(&format!("{id} write load"), Severity::Advice, found, advice(user)))
 }
 
 fn largest_buffers(id: &str, load: &NodeLoad) -> Option<Finding> {
@@ -70,7 +70,7 @@ fn largest_buffers(id: &str, load: &NodeLoad) -> Option<Finding> {
         size::rounded(user.buffer_bytes),
         size::rounded(load.pool_limit_bytes)
     );
-    Some(Finding::new(&format!("{id} buffers"), State::Advice, found, advice(user)))
+    Some(Finding::new(&format!("{id} buffers"), Severity::Advice, found, advice(user)))
 }
 
 /// Names a user whose buffers no longer fill the pool, because the node has just closed the user's
@@ -82,7 +82,7 @@ fn most_evicted(id: &str, load: &NodeLoad) -> Option<Finding> {
          user's connections in the last {RECENT_SECONDS} s",
         user.label, user.evictions
     );
-    Some(Finding::new(&format!("{id} buffers"), State::Advice, found, advice(user)))
+    Some(Finding::new(&format!("{id} buffers"), Severity::Advice, found, advice(user)))
 }
 
 fn percent(part: u64, whole: u64) -> u64 {

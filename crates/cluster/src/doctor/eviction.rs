@@ -3,7 +3,7 @@
 
 use quorate_api::{CommandId, command};
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::Report;
 
 /// Returns the number of blocked clients in the text of INFO, or 0 if there is a cache list.
@@ -20,7 +20,7 @@ pub(super) fn queues_at_risk(report: &Report) -> Option<Finding> {
     (supports_list && evicts && report.unprotected_workers > 0).then(|| {
         Finding::new(
             &format!("{} eviction", report.id),
-            State::Advice,
+            Severity::Advice,
             "clients are waiting on queues, whose jobs or locks may be evicted",
             "limit eviction to your cache's keys with `quorate cache add --prefix PREFIX`",
         )

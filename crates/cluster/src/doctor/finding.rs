@@ -5,7 +5,7 @@ use serde::{Serialize, Serializer};
 /// How serious a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub enum Severity {
     /// The check found no problem.
     #[serde(rename = "ok")]
     Well,
@@ -15,7 +15,7 @@ pub enum State {
     Wrong,
 }
 
-impl State {
+impl Severity {
     /// Returns the severity's label for tables.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -32,7 +32,7 @@ pub struct Finding {
     /// The name of the check.
     pub what: String,
     /// The severity.
-    pub state: State,
+    pub state: Severity,
     /// A description of what the check observed.
     pub found: String,
     /// The recommended action, or an empty string if none is needed.
@@ -48,7 +48,7 @@ impl Finding {
     /// A finding with advice.
     pub fn new(
         what: &str,
-        state: State,
+        state: Severity,
         found: impl Into<String>,
         advice: impl Into<String>,
     ) -> Self {
@@ -57,6 +57,6 @@ impl Finding {
 
     /// Creates a finding that reports no problem and has no advice.
     pub fn well(what: &str, found: impl Into<String>) -> Self {
-        Self::new(what, State::Well, found, "")
+        Self::new(what, Severity::Well, found, "")
     }
 }

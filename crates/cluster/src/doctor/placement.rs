@@ -3,7 +3,7 @@
 
 use quorate_api::duration;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::{Member, Report};
 
 const SET_POLICY: &str =
@@ -26,7 +26,7 @@ pub fn placement(from: &Report) -> Vec<Finding> {
     if unmet.is_empty() {
         findings.push(Finding::well("policy", policy.to_string()));
     }
-    let advise = |(found, advice)| Finding::new("policy", State::Advice, found, advice);
+    let advise = |(found, advice)| Finding::new("policy", Severity::Advice, found, advice);
     findings.extend(unmet.into_iter().map(advise));
     findings
 }
@@ -68,7 +68,7 @@ fn silent_voter(from: &Report, voters: &[&Member]) -> Option<Finding> {
         ),
         (None, None) => return None,
     };
-    Some(Finding::new("spares", State::Advice, found, advice))
+    Some(Finding::new("spares", Severity::Advice, found, advice))
 }
 
 fn zones(voters: &[&Member]) -> Option<Finding> {
@@ -82,7 +82,7 @@ fn zones(voters: &[&Member]) -> Option<Finding> {
     let advice = "the cluster loses its majority if that zone fails: spread the voters over at \
                   least three zones. A member policy does this automatically if the other zones \
                   have spares";
-    Some(Finding::new("zones", State::Advice, found, advice))
+    Some(Finding::new("zones", Severity::Advice, found, advice))
 }
 
 #[cfg(test)]
@@ -94,7 +94,7 @@ mod tests {
         let line = |(at, fields)| format!("member{at}:id=n{at},voter=1,alive=1,{fields}\n");
         let members = String::from_iter((1..).zip(members).map(line));
         let report = Report::parse(&format!("raft_role:leader\n{policy}\n{members}")).unwrap();
-        let advice = placement(&report).into_iter().filter(|it| it.state != State::Well);
+        let advice = placement(&report).into_iter().filter(|it| it.state != Severity::Well);
         advice.map(|finding| finding.found).collect()
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_api::Figures;
 use quorate_api::figures::{ALWAYS_PRIMARY, DIRECT_ROUTING};
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::Report;
 
 const ENABLED: &str = "enabled";
@@ -110,7 +110,7 @@ fn compare<M: AsRef<str>>(
         "clients see a different topology depending on the node that they ask. Configure the same \
          value of {name} on all members,{alternative} and restart the changed nodes"
     );
-    Some(Finding::new(name, State::Advice, found, advice))
+    Some(Finding::new(name, Severity::Advice, found, advice))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use quorate_api::quota::{QuotaState, QuotaUsage};
 use quorate_api::size;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::Report;
 use super::shard::Shard;
 
@@ -18,15 +18,17 @@ fn judge(keys: &str, usage: &QuotaUsage) -> Finding {
     let &QuotaUsage { quota_bytes, used_bytes, state, ref remedy } = usage;
     let raise = format!("consume or delete these keys, or run `{remedy}`");
     let (state, effect, advice) = match state {
-        QuotaState::Ok => (State::Well, "", String::new()),
-        QuotaState::Evicting => (State::Well, ", and evicts keys at the quota", String::new()),
-        QuotaState::NearlyFull => (State::Advice, ", and one of its shards is nearly full", raise),
-        QuotaState::Full if used_bytes < quota_bytes => {
-            (State::Wrong, ", but one shard has filled its part and refuses to add data", raise)
+        QuotaState::Ok => (Severity::Well, "", String::new()),
+        QuotaState::Evicting => (Severity::Well, ", and evicts keys at the quota", String::new()),
+        QuotaState::NearlyFull => {
+            (Severity::Advice, ", and one of its shards is nearly full", raise)
         }
-        QuotaState::Full => (State::Wrong, ", so writes that add data are refused", raise),
+        QuotaState::Full if used_bytes < quota_bytes => {
+            (Severity::Wrong, ", but one shard has filled its part and refuses to add data", raise)
+        }
+        QuotaState::Full => (Severity::Wrong, ", so writes that add data are refused", raise),
         QuotaState::NotEnforced => (
-            State::Advice,
+            Severity::Advice,
             ", but the quota has no effect, because all members use the disk engine",
             format!("run `{remedy}`"),
         ),

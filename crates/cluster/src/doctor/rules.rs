@@ -7,7 +7,7 @@ use quorate_api::alarm::{AlarmKind, raising_memory};
 use quorate_api::{duration, size};
 use quorate_env::Expiry;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 pub use super::placement::placement;
 use super::report::{Report, ReportedAlarm};
 use super::spread::NAMED_MAX;
@@ -27,14 +27,14 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[ClockOffset<'_>]
         let found = "key expiry is suspended, because an import has not finished";
         let advice = "let `quorate import` finish. If the import was abandoned, or this data was \
                       restored from a backup, send IMPORT END";
-        findings.push(Finding::new("import", State::Advice, found, advice));
+        findings.push(Finding::new("import", Severity::Advice, found, advice));
     }
     if answered.iter().any(|report| report.imports_versioned) {
         let found =
             "requests for versioned keys are refused, because an import from etcd has not ended";
         let advice = "wait for `quorate import`; if it was killed, run it again, or send \
                       VKV.IMPORT ABORT";
-        findings.push(Finding::new("import from etcd", State::Wrong, found, advice));
+        findings.push(Finding::new("import from etcd", Severity::Wrong, found, advice));
     }
     let (of_backups, others): (Vec<_>, _) =
         ReportedAlarm::among(answered).into_iter().partition(|alarm| alarm.is_about_backups());
@@ -45,7 +45,7 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[ClockOffset<'_>]
         let topics =
             [(AlarmKind::NotCatchingUp, "catching up"), (AlarmKind::BuffersFull, "clients")];
         let what = topics.iter().find(|(kind, _)| alarm.is(*kind)).map_or("writes", |it| it.1);
-        findings.push(Finding::new(what, State::Wrong, &alarm.text, &alarm.advice));
+        findings.push(Finding::new(what, Severity::Wrong, &alarm.text, &alarm.advice));
     }
     findings.extend(super::backups::findings(answered, &of_backups));
     if of_backups.is_empty() && answered.iter().all(|report| report.backup.is_none()) {
@@ -54,7 +54,7 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[ClockOffset<'_>]
         let advice = "replication does not protect against deleted keys or the loss of all disks. \
                       Set backup-to on all nodes, unless the data is disposable or you run \
                       `quorate backup create FILE` regularly";
-        findings.push(Finding::new("backups", State::Advice, found, advice));
+        findings.push(Finding::new("backups", Severity::Advice, found, advice));
     }
     findings
 }
@@ -63,14 +63,19 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[ClockOffset<'_>]
 pub fn of_member(report: &Report) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some((found, advice)) = report.timestamps_apart() {
-        findings.push(Finding::new("time to live", State::Wrong, found, advice));
+        findings.push(Finding::new("time to live", Severity::Wrong, found, advice));
     }
     if let Some((found, advice)) = report.split() {
-        findings.push(Finding::new(&format!("{} peers", report.id), State::Wrong, found, advice));
+        findings.push(Finding::new(
+            &format!("{} peers", report.id),
+            Severity::Wrong,
+            found,
+            advice,
+        ));
     }
     if !report.rejected_join.is_empty() {
         let advice = "fix the reported cause, or stop the node if it should not join";
-        findings.push(Finding::new("joins", State::Advice, &report.rejected_join, advice));
+        findings.push(Finding::new("joins", Severity::Advice, &report.rejected_join, advice));
     }
     findings.push(disk_of(report));
     findings.extend(limits_of(report));
@@ -93,14 +98,14 @@ pub fn leader(from: &Report) -> Finding {
         }
         None if from.node == 0 => Finding::new(
             "leader",
-            State::Wrong,
+            Severity::Wrong,
             format!("{} is in no cluster yet, and is waiting: {}", from.id, from.waits_for),
             "fix the reported cause. If no cluster exists yet, restart its nodes with \
              `quorate serve --bootstrap-expect NUMBER`. If the node is not configured to join an \
              existing cluster, add it through a member: `quorate member add HOST:PORT --addr \
              MEMBER`",
         ),
-        None => Finding::new("leader", State::Wrong, "no leader is known", BRING_BACK),
+        None => Finding::new("leader", Severity::Wrong, "no leader is known", BRING_BACK),
     }
 }
 
@@ -118,10 +123,12 @@ pub fn voters(from: &Report) -> Finding {
     let silent = Vec::from_iter(voters.iter().filter(|it| !it.alive).map(|it| it.id.as_str()));
     match (silent.first(), all) {
         // Without a majority, no member can be replaced.
-        (Some(_), _) if alive < needed => Finding::new("voters", State::Wrong, found, BRING_BACK),
+        (Some(_), _) if alive < needed => {
+            Finding::new("voters", Severity::Wrong, found, BRING_BACK)
+        }
         (Some(first), _) => Finding::new(
             "voters",
-            if spare == 0 { State::Wrong } else { State::Advice },
+            if spare == 0 { Severity::Wrong } else { Severity::Advice },
             found,
             format!(
                 "restart or reconnect {}, or replace each permanently lost voter: `quorate member \
@@ -131,19 +138,19 @@ pub fn voters(from: &Report) -> Finding {
         ),
         (None, 0) => Finding::new(
             "voters",
-            State::Advice,
+            Severity::Advice,
             format!("{} has not received the cluster's state and member list yet", from.id),
             "run this check against another member as well",
         ),
         (None, 1) => Finding::new(
             "voters",
-            State::Advice,
+            Severity::Advice,
             found,
             "a cluster with one voter tolerates no failures: add two more",
         ),
         (None, all) if all % 2 == 0 => Finding::new(
             "voters",
-            State::Advice,
+            Severity::Advice,
             found,
             format!(
                 "{all} voters tolerate no more failures than {}: add a voter, or demote one to a \
@@ -161,19 +168,19 @@ pub fn answers(id: &str, addr: &str, report: &Report) -> Finding {
     match report {
         _ if !report.stopped.is_empty() => Finding::new(
             &what,
-            State::Wrong,
+            Severity::Wrong,
             format!("the member has stopped: {}", report.stopped),
             "fix the reported error, then restart the node",
         ),
         _ if !report.trouble.is_empty() => Finding::new(
             &what,
-            State::Wrong,
+            Severity::Wrong,
             format!("the member does not serve clients: {}", report.trouble),
             "fix the reported cause",
         ),
         _ if !report.read_only.is_empty() => Finding::new(
             &what,
-            State::Wrong,
+            Severity::Wrong,
             format!("the member refuses writes: {}", report.read_only),
             "free some disk space, or check the device for faults and competing load; the node \
              then resumes automatically",
@@ -205,7 +212,7 @@ fn who_reaches_whom(answered: &[&Report]) -> Finding {
     }
     let advice = "check the firewalls between these nodes and their advertised peer addresses; if \
                   no member can reach a node, that node may be down";
-    Finding::new("links", State::Wrong, gaps.join(", "), advice)
+    Finding::new("links", Severity::Wrong, gaps.join(", "), advice)
 }
 
 /// The clock difference that is reported. A member does not lead if its wall clock is more than 5 s
@@ -218,7 +225,7 @@ fn clocks(known: &[ClockOffset<'_>]) -> Finding {
     let (Some(first), Some(last)) =
         (known.iter().min_by_key(|it| ahead(it)), known.iter().max_by_key(|it| ahead(it)))
     else {
-        return Finding::new("clocks", State::Advice, "no clock could be read", "");
+        return Finding::new("clocks", Severity::Advice, "no clock could be read", "");
     };
     let apart = ahead(last).abs_diff(ahead(first));
     let unsure = first.1.1 + last.1.1;
@@ -229,9 +236,9 @@ fn clocks(known: &[ClockOffset<'_>]) -> Finding {
                   leader's clock, and a node whose clock is far from the majority's can't be the \
                   leader";
     if apart > CLOCKS_FAR_MS + unsure {
-        Finding::new("clocks", State::Wrong, found, advice)
+        Finding::new("clocks", Severity::Wrong, found, advice)
     } else if apart > CLOCKS_APART_MS + unsure {
-        Finding::new("clocks", State::Advice, found, advice)
+        Finding::new("clocks", Severity::Advice, found, advice)
     } else {
         Finding::well("clocks", format!("within {}", shown(apart.max(1))))
     }
@@ -247,7 +254,7 @@ fn versions(from: &Report, answered: &[&Report]) -> Finding {
     if versions.len() > 1 || from.format < from.format_highest {
         let advice = "finish the upgrade: the cluster writes the old data format until all \
                       members support the new format";
-        return Finding::new("versions", State::Advice, found, advice);
+        return Finding::new("versions", Severity::Advice, found, advice);
     }
     Finding::well("versions", found)
 }
@@ -263,8 +270,8 @@ pub fn judged_fsync(what: &str, p99_us: u64, found: String) -> Finding {
                   an SSD with power-loss protection, or reduce other load on the disk";
     match p99_us {
         0..FSYNC_SLOW_US => Finding::well(what, found),
-        FSYNC_SLOW_US..FSYNC_BAD_US => Finding::new(what, State::Advice, found, advice),
-        FSYNC_BAD_US.. => Finding::new(what, State::Wrong, found, advice),
+        FSYNC_SLOW_US..FSYNC_BAD_US => Finding::new(what, Severity::Advice, found, advice),
+        FSYNC_BAD_US.. => Finding::new(what, Severity::Wrong, found, advice),
     }
 }
 
@@ -273,7 +280,7 @@ fn disk_of(report: &Report) -> Finding {
     if !report.disk_slow.is_empty() {
         let advice = "check the disk's health, capacity and competing load. A leader with a slow \
                       disk transfers leadership if another voter has a faster disk";
-        return Finding::new(&what, State::Wrong, &report.disk_slow, advice);
+        return Finding::new(&what, Severity::Wrong, &report.disk_slow, advice);
     }
     let p99 = duration::rounded(Duration::from_micros(report.fsync_p99_us));
     judged_fsync(&what, report.fsync_p99_us, format!("fsync p99 {p99}"))
@@ -287,7 +294,7 @@ fn certificates_of(report: &Report) -> Vec<Finding> {
         if !expiry.is_due() {
             return Finding::well(&what, found);
         }
-        let state = if expiry.is_over() { State::Wrong } else { State::Advice };
+        let state = if expiry.is_over() { Severity::Wrong } else { Severity::Advice };
         Finding::new(
             &what,
             state,
@@ -309,7 +316,7 @@ fn limits_of(report: &Report) -> Vec<Finding> {
     if most > 0 && used > most / 10 * 9 && !report.can_evict && !is_told {
         findings.push(Finding::new(
             &format!("{} memory", report.id),
-            State::Advice,
+            Severity::Advice,
             format!("{} of {} used", size::rounded(used), size::rounded(most)),
             format!(
                 "at the limit, writes that add data are refused: delete keys, or run {} if the \
@@ -322,7 +329,7 @@ fn limits_of(report: &Report) -> Vec<Finding> {
     if most > 0 && open > most / 10 * 9 {
         findings.push(Finding::new(
             &format!("{} connections", report.id),
-            State::Advice,
+            Severity::Advice,
             format!("{open} of {most} used"),
             format!(
                 "close unused connections, or run `quorate config set max-connections {}`; the \
@@ -344,7 +351,7 @@ pub fn open_files(what: &str, limit: Option<u64>) -> Finding {
     if limit.is_some_and(|limit| limit < OPEN_FILES_MIN) {
         let advice = "this limit restricts the number of client connections: raise it (ulimit \
                       -Hn, LimitNOFILE)";
-        return Finding::new(what, State::Advice, found, advice);
+        return Finding::new(what, Severity::Advice, found, advice);
     }
     Finding::well(what, found)
 }
@@ -357,7 +364,7 @@ pub fn free_space(what: &str, free_bytes: u64) -> Finding {
     let found = format!("{} free", size::rounded(free_bytes));
     if free_bytes < FREE_BYTES_MIN {
         let advice = "a node refuses writes when its log can't grow: free some disk space";
-        return Finding::new(what, State::Advice, found, advice);
+        return Finding::new(what, Severity::Advice, found, advice);
     }
     Finding::well(what, found)
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use quorate_api::shards::{ShardId, by_cause, who_leads};
 use quorate_api::size;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::{Member, Report};
 use super::rules::{self, BRING_BACK};
 use super::shard::Shard;
@@ -55,7 +55,7 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
         // If the root has no leader either, its finding has the same cause.
         let is_told = unled.len() == best.len() && from.leader == 0;
         let found = who_leads(None, &from.name_shards(&unled));
-        return (!is_told).then(|| Finding::new(WHAT, State::Wrong, found, BRING_BACK));
+        return (!is_told).then(|| Finding::new(WHAT, Severity::Wrong, found, BRING_BACK));
     }
     let leads =
         |id: &str| best.iter().filter(|it| it.leader().is_some_and(|it| it.id == id)).count();
@@ -85,7 +85,7 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
     }
     let advice = "shard leadership is rebalanced automatically within a minute, but is never \
                   transferred to a voter that is lagging, or has a slow disk or a wrong clock";
-    Some(Finding::new(WHAT, State::Advice, found, advice))
+    Some(Finding::new(WHAT, Severity::Advice, found, advice))
 }
 
 /// Returns the problems of one shard that the root group does not share.
@@ -94,13 +94,13 @@ fn of_shard(from: &Report, shard: &Shard) -> impl Iterator<Item = Finding> + use
         let found = "a change to users, functions or settings is not applied yet";
         let advice = "a shard applies the change as soon as it accepts writes again: resolve the \
                       shard's alarm, or check the log of its leader";
-        Finding::new("shard copies", State::Wrong, found, advice)
+        Finding::new("shard copies", Severity::Wrong, found, advice)
     });
     // `quorate member transfer` moves only the root group's leadership, so use the advice for a
     // single node.
     let time = Report { members: Vec::new(), ..shard.own.clone() }.timestamps_apart();
     let time =
-        time.map(|(found, advice)| Finding::new("time to live", State::Wrong, found, advice));
+        time.map(|(found, advice)| Finding::new("time to live", Severity::Wrong, found, advice));
     [silent_voters(from, &shard.own), votes(from, shard), copy, time].into_iter().flatten()
 }
 
@@ -116,7 +116,7 @@ fn silent_voters(from: &Report, shard: &Report) -> Option<Finding> {
                   replicas. If the node is up, its replica may still be loading data; otherwise \
                   check the node's log";
     let found = format!("{found}; unreachable: {silent}");
-    (!silent.is_empty() && state != State::Well)
+    (!silent.is_empty() && state != Severity::Well)
         .then(|| Finding::new("shard voters", state, found, advice))
 }
 
@@ -135,7 +135,12 @@ fn votes(from: &Report, shard: &Shard) -> Option<Finding> {
     let extra = own.difference(&due).map(|id| format!("{id} has a vote"));
     let found = Vec::from_iter(lacking.chain(extra)).join(" and ");
     (!found.is_empty() && !own.is_empty() && !due.is_empty()).then(|| {
-        Finding::new("shard votes", State::Advice, format!("{found}, unlike in {place}"), FOLLOWS)
+        Finding::new(
+            "shard votes",
+            Severity::Advice,
+            format!("{found}, unlike in {place}"),
+            FOLLOWS,
+        )
     })
 }
 
@@ -145,7 +150,7 @@ fn of_member(report: &Report, shard: &Shard) -> Option<Finding> {
     let what = format!("{id} shards");
     if let Some(why) = shard.trouble(report) {
         // Waiting is normal for a node that has just joined, so it is only advice.
-        let state = if own.waits_for.is_empty() { State::Wrong } else { State::Advice };
+        let state = if own.waits_for.is_empty() { Severity::Wrong } else { Severity::Advice };
         return Some(Finding::new(
             &what,
             state,
@@ -155,7 +160,7 @@ fn of_member(report: &Report, shard: &Shard) -> Option<Finding> {
     }
     let finding = rules::answers(id, "", own);
     let is_told = !own.trouble.is_empty() || !report.read_only.is_empty();
-    (finding.state != State::Well && !is_told).then_some(Finding { what, ..finding })
+    (finding.state != Severity::Well && !is_told).then_some(Finding { what, ..finding })
 }
 
 /// Returns the shard with the largest amount, that amount, and the other shards' average, if the
@@ -189,7 +194,7 @@ fn sizes(best: &[&Shard]) -> Option<Finding> {
     let [most, average] = [most, average].map(size::rounded);
     let found = format!("shard {shard} stores {most}, the other shards {average} on average");
     let advice = format!("{}. `quorate keys --largest` shows large keys", why_uneven(shard, best));
-    Some(Finding::new("shard sizes", State::Advice, found, advice))
+    Some(Finding::new("shard sizes", Severity::Advice, found, advice))
 }
 
 /// Reports the shards that will soon be too large for the in-memory copy that a split makes.
@@ -212,7 +217,7 @@ fn large(from: &Report, best: &[&Shard]) -> Option<Finding> {
             "a split requires memory for a second copy of the shard. If the data will grow, split \
              the shard early; preview the split with `{command}`"
         );
-        Finding::new("shard sizes", State::Advice, found, advice)
+        Finding::new("shard sizes", Severity::Advice, found, advice)
     })
 }
 
@@ -236,7 +241,7 @@ fn load(best: &[&Shard], answered: &[&Report]) -> Option<Finding> {
         "a shard uses one core. `quorate keys --hottest` shows the busiest keys. {}",
         why_uneven(shard, best)
     );
-    Some(Finding::new("shard load", State::Advice, found, advice))
+    Some(Finding::new("shard load", Severity::Advice, found, advice))
 }
 
 fn cores(answered: &[&Report]) -> Option<Finding> {
@@ -253,7 +258,7 @@ fn cores(answered: &[&Report]) -> Option<Finding> {
     let advice = "running more shards than CPU cores only adds fsyncs and threads: give the nodes \
                   more cores, or add nodes and run `quorate shard balance`";
     let found = format!("fewer CPU cores than shards: {}", few.join(", "));
-    (!few.is_empty()).then(|| Finding::new("cores", State::Advice, found, advice))
+    (!few.is_empty()).then(|| Finding::new("cores", Severity::Advice, found, advice))
 }
 
 #[cfg(test)]
@@ -278,7 +283,7 @@ mod tests {
 
     #[test]
     fn leadership_on_the_node_of_the_clients_needs_no_advice() {
-        for (last, state) in [("n1", State::Well), ("n2", State::Advice)] {
+        for (last, state) in [("n1", Severity::Well), ("n2", Severity::Advice)] {
             let last = format!("shard2_client_node:{last}");
             let from = report(&["shard2_leader:1", "shard1_client_node:n1", &last]);
             assert_eq!(leaders(&from, &Shard::among(&[&from])).unwrap().state, state);
@@ -366,7 +371,7 @@ mod tests {
     }
 
     fn amiss(report: &Report) -> Vec<String> {
-        let found = findings(report, &[report]).into_iter().filter(|it| it.state != State::Well);
+        let found = findings(report, &[report]).into_iter().filter(|it| it.state != Severity::Well);
         found.map(|it| format!("{} {}", it.state.as_str(), it.found)).collect()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_api::duration;
 use quorate_api::scope::CrossSlotReport;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::Report;
 
 /// Long enough that the failure of a nightly job is still reported on the next day.
@@ -40,7 +40,7 @@ pub(super) fn failed_requests(report: &Report) -> Option<Finding> {
                   application's log. Then send one request for each namespace, or rename the keys \
                   so that they have the same prefix, and the same {tag} in a spread namespace. \
                   CONFIG RESETSTAT clears this finding";
-    Some(Finding::new(&format!("{} splits", report.id), State::Advice, found, advice))
+    Some(Finding::new(&format!("{} splits", report.id), Severity::Advice, found, advice))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::shards::by_cause;
 use quorate_api::size;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, Severity};
 use super::report::{Member, Report};
 use super::shard::Shard;
 
@@ -23,7 +23,7 @@ pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     let advice = "splits and moves resume automatically once the cause is fixed. `quorate shard \
                   cancel` cancels splits and rebalancing moves, unless they have already \
                   transferred slots or promoted the new replica to a voter";
-    let stuck = from.obstacles.iter().map(|why| Finding::new(WHAT, State::Advice, why, advice));
+    let stuck = from.obstacles.iter().map(|why| Finding::new(WHAT, Severity::Advice, why, advice));
     let mut findings = Vec::from_iter(stuck);
     match from.changes.as_slice() {
         [] if best.is_empty() => {}
@@ -57,7 +57,8 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
         // Up to five voters, or the policy's voters plus one spare, serve fault tolerance.
         let needed = from.policy.as_ref().map_or(5, |policy| policy.voters + 1);
         let found = format!("each of the {} nodes stores every shard", hosts.len());
-        return (hosts.len() > needed).then(|| Finding::new(WHAT, State::Advice, found, BALANCE));
+        return (hosts.len() > needed)
+            .then(|| Finding::new(WHAT, Severity::Advice, found, BALANCE));
     }
     let average = best.iter().map(|it| it.data_bytes).sum::<u64>() / best.len() as u64;
     let weigh = |shard: &&Shard| shard.data_bytes + average.max(MEMBER_BYTES);
@@ -79,13 +80,13 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
         let [less, more] = [*less, *more].map(size::rounded);
         let (one, other) = (&one.id, &other.id);
         let found = format!("{other} has {many} shards ({more}), but {one} has {few} ({less})");
-        return Some(Finding::new(WHAT, State::Advice, found, BALANCE));
+        return Some(Finding::new(WHAT, Severity::Advice, found, BALANCE));
     }
     if counts().min() == Some(0) && hosts.len() > 1 {
         let found = format!("there are too few shards to use all {} nodes", hosts.len());
         let advice = "preview more shards with `quorate shard grow NUMBER --dry-run`. After \
             growing, run `quorate shard balance`";
-        return Some(Finding::new(WHAT, State::Advice, found, advice));
+        return Some(Finding::new(WHAT, Severity::Advice, found, advice));
     }
     let each = span(counts())?;
     Some(Finding::well(WHAT, format!("each node votes in {each} of the {} shards", best.len())))
@@ -119,7 +120,7 @@ pub(super) fn learner(report: &Report, best: &[&Shard]) -> Option<Finding> {
     } else {
         return None;
     };
-    Some(Finding::new(&format!("{id} room"), State::Advice, found, advice))
+    Some(Finding::new(&format!("{id} room"), Severity::Advice, found, advice))
 }
 
 /// Formats the range of `counts`, such as `2 to 5`.
@@ -145,7 +146,7 @@ fn zones(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     });
     let finding = |(zone, shards): (_, Vec<_>)| {
         let found = format!("in {}, most voters are in {zone}", from.name_shards(&shards));
-        Finding::new("shard zones", State::Advice, found, BALANCE)
+        Finding::new("shard zones", Severity::Advice, found, BALANCE)
     };
     by_cause(crowded).into_iter().map(finding).collect()
 }

@@ -257,7 +257,7 @@ impl From<&placement::Move> for Move {
 
 /// The response of `/v1/cluster/shards/balance`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct Balance {
+pub struct BalanceResponse {
     /// The planned moves.
     pub moves: Vec<Move>,
 }

@@ -35,7 +35,7 @@ pub struct Snapshot {
     /// The number of snapshots that the node has received.
     pub installed: u64,
     /// The snapshot that the node is receiving.
-    pub arriving: Option<Arriving>,
+    pub arriving: Option<TransferProgress>,
 }
 
 impl From<&Status> for Snapshot {
@@ -45,14 +45,16 @@ impl From<&Status> for Snapshot {
             bytes: status.snapshot_bytes,
             made: status.snapshots_made,
             installed: status.snapshots_installed,
-            arriving: status.snapshot_arriving.map(|(bytes, total)| Arriving { bytes, total }),
+            arriving: status
+                .snapshot_arriving
+                .map(|(bytes, total)| TransferProgress { bytes, total }),
         }
     }
 }
 
 /// The progress of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Arriving {
+pub struct TransferProgress {
     /// The bytes received so far.
     pub bytes: u64,
     /// The size of the snapshot, if the sender has announced it.

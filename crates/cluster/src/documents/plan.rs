@@ -12,9 +12,9 @@ pub struct Plan {
     /// The busiest groups of keys, in descending order. Empty if one given split was checked.
     pub groups: Vec<Group>,
     /// Requests that would fail after the split.
-    pub broken: Vec<BrokenRequest>,
+    pub broken: Vec<IncompatibleRequest>,
     /// The nodes whose traffic is missing. If there are any, no group has a command.
-    pub unwatched: Vec<Unwatched>,
+    pub unwatched: Vec<UnobservedNode>,
     /// Sentences for the operator.
     pub warnings: Vec<String>,
 }
@@ -56,7 +56,7 @@ pub struct Client {
 
 /// A request that a split would break.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct BrokenRequest {
+pub struct IncompatibleRequest {
     /// The request's sender, if known.
     pub client: Option<Client>,
     /// The command, transaction or script.
@@ -69,7 +69,7 @@ pub struct BrokenRequest {
 
 /// A node whose traffic could not be watched.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct Unwatched {
+pub struct UnobservedNode {
     /// The node's name.
     pub node: String,
     /// The cause.

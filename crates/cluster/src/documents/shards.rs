@@ -136,7 +136,7 @@ impl Shard {
 pub struct Layout {
     /// The layout and its pending changes.
     #[serde(flatten)]
-    pub state: Changes<Machine>,
+    pub state: Changes<NodeStatus>,
     /// A sentence for each split and move in progress.
     pub changes: Vec<String>,
     /// A sentence for each cause that blocks a split or a move.
@@ -147,7 +147,7 @@ impl Layout {
     /// Returns `None` until the cluster has shards, or a plan for the first shard.
     pub fn of(root: &Status) -> Option<Self> {
         let layout = root.layout.as_ref()?;
-        let machines = root.members.iter().map(|member| Machine::new(root, layout, member));
+        let machines = root.members.iter().map(|member| NodeStatus::new(root, layout, member));
         Some(Self {
             state: Changes::new(layout, machines.collect()),
             changes: root.changes(),
@@ -158,7 +158,7 @@ impl Layout {
 
 /// A node of a sharded cluster. The amounts are `None` until the node has reported them.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct Machine {
+pub struct NodeStatus {
     /// The node's name.
     pub id: String,
     /// The node's zone.
@@ -181,7 +181,7 @@ pub struct Machine {
     pub arriving_bytes: Option<u64>,
 }
 
-impl Machine {
+impl NodeStatus {
     fn new(root: &Status, layout: &LayoutStatus, member: &MemberStatus) -> Self {
         let load = layout.loads.iter().find(|load| load.name == member.id);
         let is_led = |shard: &&ShardStatus| shard.leader().is_some_and(|it| it.id == member.id);

@@ -15,7 +15,7 @@ use quorate_api::prefix::Prefix;
 use quorate_api::shards::{Ownership, ShardId, ShardMap, Slots};
 
 use super::labels::{KeyPrefix, PrefixTable, covers};
-use super::summary::{ClientInfo, Row, Summary};
+use super::summary::{ClientInfo, PrefixTraffic, Summary};
 
 /// The number of groups in a plan.
 pub(super) const GROUPS_MAX: usize = 32;
@@ -27,14 +27,14 @@ const SHARD_RATE_MIN: u64 = 1000;
 
 /// The conditions under which a split can raise throughput.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Benefit {
+pub(super) struct SplitThresholds {
     /// The requests that each resulting shard must have received during the watch.
     requests_min: u64,
     /// The number of shards for which the nodes have CPU cores.
     shards_max: usize,
 }
 
-impl Benefit {
+impl SplitThresholds {
     /// Accepts every split, for an operator who separates applications for another reason.
     pub(super) const ANY: Self = Self { requests_min: 0, shards_max: usize::MAX };
 
@@ -71,7 +71,7 @@ pub(super) fn propose(
     summary: &mut Summary,
     labels: &PrefixTable,
     map: &ShardMap,
-    benefit: Benefit,
+    benefit: SplitThresholds,
 ) -> Vec<Group> {
     join_searched(summary);
     join_families(summary, labels);
@@ -105,7 +105,7 @@ pub(super) fn propose(
     groups
 }
 
-fn requests_of(rows: &[&Row]) -> u64 {
+fn requests_of(rows: &[&PrefixTraffic]) -> u64 {
     rows.iter().map(|row| row.requests).sum()
 }
 
@@ -153,7 +153,7 @@ fn join_families(summary: &mut Summary, labels: &PrefixTable) {
 }
 
 /// Returns the labels of the sorted `rows` that lie under no other of these labels.
-fn outermost(rows: &[&Row]) -> Vec<Prefix> {
+fn outermost(rows: &[&PrefixTraffic]) -> Vec<Prefix> {
     let mut labels = Vec::from_iter(rows.iter().map(|row| &row.label));
     labels.dedup_by(|inner, outer| covers(outer, inner));
     labels.into_iter().filter_map(|(db, bytes)| Prefix::new(*db, bytes.clone()).ok()).collect()
@@ -164,8 +164,8 @@ struct Planner<'a> {
     map: ShardMap,
     /// The number of shards after the commands so far.
     shards: usize,
-    all: &'a [Vec<&'a Row>],
-    benefit: Benefit,
+    all: &'a [Vec<&'a PrefixTraffic>],
+    benefit: SplitThresholds,
 }
 
 impl Planner<'_> {
@@ -222,8 +222,9 @@ impl Planner<'_> {
             return Err(format!("a shard would not help below {SHARD_RATE_MIN} requests/s"));
         }
         let parent = prefixes.first().map(|it| self.map.shard_of_key(it.db(), it.bytes()));
-        let is_in_parent =
-            |row: &&&Row| Some(self.map.shard_of_key(row.label.0, &row.label.1)) == parent;
+        let is_in_parent = |row: &&&PrefixTraffic| {
+            Some(self.map.shard_of_key(row.label.0, &row.label.1)) == parent
+        };
         let total: u64 =
             self.all.iter().flatten().filter(is_in_parent).map(|row| row.requests).sum();
         if self.benefit.shards_for(total.saturating_sub(requests)) == 0 {
@@ -240,7 +241,8 @@ impl Planner<'_> {
         let split = self.map.plan_namespace(prefixes)?;
         let after = self.map.after(&split).ok_or("the shard map does not permit this split")?;
         for rows in self.all {
-            let moves = |row: &&Row| after.shard_of_key(row.label.0, &row.label.1) == split.child;
+            let moves =
+                |row: &&PrefixTraffic| after.shard_of_key(row.label.0, &row.label.1) == split.child;
             let is_separated = !rows.iter().all(moves);
             let needs_one_shard = rows.iter().any(|row| row.prevents_spreading.is_some());
             if rows.iter().any(moves) && (is_separated || (shards > 1 && needs_one_shard)) {

@@ -7,8 +7,8 @@ use quorate_api::scope::{CrossSlotReport, FullScope, is_divided};
 use quorate_api::traffic::{ObservedAccess, Observer, Origin, ScriptRun};
 
 use super::labels::{KeyPrefix, PrefixTable};
-use super::rules::{Access, Rules, Usage, accesses, calls, is_script, scope_of_run};
-use super::summary::{CALLERS_MAX, ClientInfo, EXAMPLES_MAX, Example, Summary};
+use super::rules::{Access, AccessKind, RoutingRules, accesses, calls, is_script, scope_of_run};
+use super::summary::{CALLERS_MAX, ClientInfo, EXAMPLES_MAX, ExampleRequest, Summary};
 
 const SHOWN_BYTES_MAX: usize = 96;
 const SHOWN_COMMANDS_MAX: usize = 6;
@@ -44,7 +44,7 @@ struct WrittenKey {
 /// The observer of one node during one watch.
 #[derive(Debug)]
 pub struct Recorder {
-    rules: Rules,
+    rules: RoutingRules,
     labels: PrefixTable,
     spread_caches: Namespaces,
     visibility: Visibility,
@@ -62,9 +62,9 @@ fn printable(bytes: &[u8]) -> String {
 
 fn describe_access(&(usage, db, bytes): &Access<'_>) -> String {
     let text = match usage {
-        Usage::Key => format!("\"{}\"", printable(bytes)),
-        Usage::Pattern => format!("the pattern \"{}*\"", printable(bytes)),
-        Usage::NoKeys => "no declared keys".to_owned(),
+        AccessKind::Key => format!("\"{}\"", printable(bytes)),
+        AccessKind::Pattern => format!("the pattern \"{}*\"", printable(bytes)),
+        AccessKind::NoKeys => "no declared keys".to_owned(),
     };
     if db == 0 { text } else { format!("{text} in database {db}") }
 }
@@ -72,9 +72,9 @@ fn describe_access(&(usage, db, bytes): &Access<'_>) -> String {
 /// Describes the first access, and an access that conflicts with the first in `table`.
 fn conflicting_keys(table: &Namespaces, accesses: &[Access<'_>]) -> Vec<String> {
     let scope = |&(usage, db, bytes): &Access<'_>| match usage {
-        Usage::Key => Some(table.scope_of_key(db, bytes)),
-        Usage::Pattern => table.scope_under(db, bytes),
-        Usage::NoKeys => Some(table.scope_without_keys(db)),
+        AccessKind::Key => Some(table.scope_of_key(db, bytes)),
+        AccessKind::Pattern => table.scope_under(db, bytes),
+        AccessKind::NoKeys => Some(table.scope_without_keys(db)),
     };
     let Some((first, rest)) = accesses.split_first() else { return Vec::new() };
     let own = scope(first);
@@ -124,13 +124,13 @@ impl Observer for Recorder {
                 _ => command.clone(),
             };
             let keys = conflicting_keys(&self.rules.future, &accesses);
-            self.summary.broken.entry(kind).or_insert(Example { client, command, keys });
+            self.summary.broken.entry(kind).or_insert(ExampleRequest { client, command, keys });
         }
     }
 }
 
 impl Recorder {
-    pub(super) fn new(rules: Rules, visibility: Visibility) -> Self {
+    pub(super) fn new(rules: RoutingRules, visibility: Visibility) -> Self {
         Self {
             labels: rules.labels(),
             spread_caches: rules.spread_caches(),
@@ -187,7 +187,7 @@ impl Recorder {
         let mut groups = BTreeSet::new();
         for &(usage, db, bytes) in all {
             let row = self.summary.bounded_row(&self.labels, self.labels.of_key(db, bytes));
-            row.is_searched |= usage == Usage::Pattern;
+            row.is_searched |= usage == AccessKind::Pattern;
             row.has_scripts |= matches!(request, ObservedAccess::ScriptCall(..));
             if row.prevents_spreading.is_none() {
                 row.prevents_spreading.clone_from(&obstacle);
@@ -220,7 +220,7 @@ impl Recorder {
             return;
         }
         for access @ &(usage, db, bytes) in all {
-            if usage != Usage::Key || self.rules.caches.contains(db, bytes) {
+            if usage != AccessKind::Key || self.rules.caches.contains(db, bytes) {
                 continue;
             }
             let label = self.labels.of_key(db, bytes);
@@ -233,7 +233,7 @@ impl Recorder {
             let key = WrittenKey { label: label.clone(), future, text: describe_access(access) };
             let Some(last) = self.written_keys.insert(writer, key) else { continue };
             if last.future != future && self.summary.divided_writer.is_none() {
-                self.summary.divided_writer = Some(Example {
+                self.summary.divided_writer = Some(ExampleRequest {
                     client: Some(self.describe_client(origin)),
                     command: "writes".to_owned(),
                     keys: vec![last.text, describe_access(access)],
@@ -264,7 +264,7 @@ impl Recorder {
             && last.current == current
             && last.future != future
         {
-            self.summary.reordered = Some(Example {
+            self.summary.reordered = Some(ExampleRequest {
                 client: Some(self.describe_client(origin)),
                 command: "pipelined writes".to_owned(),
                 keys: vec![last.key, describe_access(first)],

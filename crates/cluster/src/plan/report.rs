@@ -5,9 +5,9 @@ use quorate_api::prefix::Prefix;
 
 use super::ObservedTraffic;
 use super::proposals::{GROUPS_MAX, Group};
-use super::summary::{ClientInfo, Example};
+use super::summary::{ClientInfo, ExampleRequest};
 use crate::NEVER_MERGED;
-use crate::documents::plan::{self, BrokenRequest, Client, Plan, Unwatched};
+use crate::documents::plan::{self, Client, IncompatibleRequest, Plan, UnobservedNode};
 use crate::documents::prefix::Prefixes;
 
 pub(super) fn plan(watched: &ObservedTraffic, groups: &[Group]) -> Plan {
@@ -27,7 +27,7 @@ pub(super) fn plan(watched: &ObservedTraffic, groups: &[Group]) -> Plan {
         watch_ms: u64::try_from(watched.duration.as_millis()).unwrap_or(u64::MAX),
         groups: groups.iter().map(group).collect(),
         broken,
-        unwatched: unwatched.map(|(node, reason)| Unwatched { node, reason }).collect(),
+        unwatched: unwatched.map(|(node, reason)| UnobservedNode { node, reason }).collect(),
         warnings: warnings(watched, groups),
     }
 }
@@ -37,8 +37,8 @@ fn client(info: &ClientInfo) -> Client {
     Client { addr, name, user, library, text: info.to_string() }
 }
 
-fn broken_request(example: &Example) -> BrokenRequest {
-    BrokenRequest {
+fn broken_request(example: &ExampleRequest) -> IncompatibleRequest {
+    IncompatibleRequest {
         client: example.client.as_ref().map(client),
         command: example.command.clone(),
         keys: example.keys.clone(),

@@ -12,7 +12,7 @@ use super::labels::PrefixTable;
 
 /// The layouts that a watch compares.
 #[derive(Clone, Debug)]
-pub(super) struct Rules {
+pub(super) struct RoutingRules {
     pub(super) is_sharded: bool,
     /// [`Namespaces::whole`] if the cluster is unsharded.
     pub(super) current: Namespaces,
@@ -20,7 +20,7 @@ pub(super) struct Rules {
     pub(super) caches: PrefixSet,
 }
 
-impl Rules {
+impl RoutingRules {
     /// Returns rules that find only the requests that any first split would break.
     pub(super) fn new(map: &ShardMap, caches: PrefixSet) -> Self {
         let is_sharded = map.count() > 0;
@@ -129,7 +129,7 @@ pub(super) fn calls(request: ObservedAccess<'_>) -> impl Iterator<Item = Call<'_
 
 /// How a request depends on some bytes of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Usage {
+pub(super) enum AccessKind {
     Key,
     /// The request can access any key that starts with the bytes.
     Pattern,
@@ -138,7 +138,7 @@ pub(super) enum Usage {
 }
 
 /// A usage, a database, and a key or prefix.
-pub(super) type Access<'a> = (Usage, u8, &'a [u8]);
+pub(super) type Access<'a> = (AccessKind, u8, &'a [u8]);
 
 /// Returns everything that determines the scope of `request`.
 pub(super) fn accesses(request: ObservedAccess<'_>) -> Vec<Access<'_>> {
@@ -146,17 +146,17 @@ pub(super) fn accesses(request: ObservedAccess<'_>) -> Vec<Access<'_>> {
     match request {
         ObservedAccess::Command(..) => {}
         ObservedAccess::Transaction(_, transaction) => {
-            all.extend(transaction.watches.iter().map(|it| (Usage::Key, it.db, &*it.key)));
+            all.extend(transaction.watches.iter().map(|it| (AccessKind::Key, it.db, &*it.key)));
         }
         ObservedAccess::ScriptCall(_, run, _) => {
-            let usage = if run.key.is_some() { Usage::Key } else { Usage::NoKeys };
+            let usage = if run.key.is_some() { AccessKind::Key } else { AccessKind::NoKeys };
             all.push((usage, run.db, run.key.as_deref().unwrap_or_default()));
         }
     }
     for call in calls(request) {
         let keys = named_keys(call.db, call.spec, call.args);
         if keys.is_empty() && is_script(&call) {
-            all.push((Usage::NoKeys, call.db, b"".as_slice()));
+            all.push((AccessKind::NoKeys, call.db, b"".as_slice()));
         }
         // The router sends a top-level SCAN, KEYS or FLUSHDB to every shard that is involved.
         let is_top_level = matches!(request, ObservedAccess::Command(..));
@@ -165,9 +165,9 @@ pub(super) fn accesses(request: ObservedAccess<'_>) -> Vec<Access<'_>> {
         if is_top_level && keys.is_empty() && !needs_one_shard {
             continue;
         }
-        all.extend(keys.into_iter().map(|(db, key)| (Usage::Key, db, key)));
+        all.extend(keys.into_iter().map(|(db, key)| (AccessKind::Key, db, key)));
         let patterns = searched_prefixes(call.db, call.spec, call.args);
-        all.extend(patterns.into_iter().map(|(db, start)| (Usage::Pattern, db, start)));
+        all.extend(patterns.into_iter().map(|(db, start)| (AccessKind::Pattern, db, start)));
     }
     all
 }

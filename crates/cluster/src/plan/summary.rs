@@ -52,13 +52,13 @@ impl fmt::Display for ClientInfo {
 
 /// A request that a split would affect. All text is printable ASCII.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(super) struct Example {
+pub(super) struct ExampleRequest {
     pub(super) client: Option<ClientInfo>,
     pub(super) command: String,
     pub(super) keys: Vec<String>,
 }
 
-impl fmt::Display for Example {
+impl fmt::Display for ExampleRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.client {
             Some(client) => write!(f, "client {client} sent {}", self.command)?,
@@ -70,7 +70,7 @@ impl fmt::Display for Example {
 
 /// The traffic of one label.
 #[derive(Debug, Default, Deserialize, Serialize)]
-pub(super) struct Row {
+pub(super) struct PrefixTraffic {
     pub(super) label: KeyPrefix,
     /// Rows whose keys were used together have the same number.
     pub(super) group: usize,
@@ -90,16 +90,16 @@ pub(super) struct Row {
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct Summary {
     /// Sorted by label.
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: Vec<PrefixTraffic>,
     pub(super) has_overflowed: bool,
     /// One example of each kind of request that would fail.
-    pub(super) broken: BTreeMap<String, Example>,
+    pub(super) broken: BTreeMap<String, ExampleRequest>,
     /// A client of each script, under the key that the script would have in `broken`.
     pub(super) callers: BTreeMap<String, ClientInfo>,
     /// Two pipelined writes that would lose their order.
-    pub(super) reordered: Option<Example>,
+    pub(super) reordered: Option<ExampleRequest>,
     /// Two keys that one connection has written, and that the split would separate.
-    pub(super) divided_writer: Option<Example>,
+    pub(super) divided_writer: Option<ExampleRequest>,
     /// The lowest number of CPU cores among the nodes that have reported theirs.
     pub cores: Option<usize>,
 }
@@ -110,9 +110,13 @@ impl Summary {
     }
 
     /// Returns the row of `label`, and creates the row regardless of any limit.
-    pub(super) fn row(&mut self, label: &KeyPrefix) -> &mut Row {
+    pub(super) fn row(&mut self, label: &KeyPrefix) -> &mut PrefixTraffic {
         let at = self.position(label).unwrap_or_else(|at| {
-            let row = Row { label: label.clone(), group: self.rows.len(), ..Row::default() };
+            let row = PrefixTraffic {
+                label: label.clone(),
+                group: self.rows.len(),
+                ..PrefixTraffic::default()
+            };
             self.rows.insert(at, row);
             at
         });
@@ -120,7 +124,11 @@ impl Summary {
     }
 
     /// Returns the row of `label`, or of a shorter label if there is no room.
-    pub(super) fn bounded_row(&mut self, labels: &PrefixTable, mut label: KeyPrefix) -> &mut Row {
+    pub(super) fn bounded_row(
+        &mut self,
+        labels: &PrefixTable,
+        mut label: KeyPrefix,
+    ) -> &mut PrefixTraffic {
         while self.position(&label).is_err()
             && let Some(parent) = labels.parent(&label)
         {
@@ -149,8 +157,8 @@ impl Summary {
     }
 
     /// Returns the rows of each group.
-    pub(super) fn groups(&self) -> Vec<Vec<&Row>> {
-        let mut groups = BTreeMap::<usize, Vec<&Row>>::new();
+    pub(super) fn groups(&self) -> Vec<Vec<&PrefixTraffic>> {
+        let mut groups = BTreeMap::<usize, Vec<&PrefixTraffic>>::new();
         for row in &self.rows {
             groups.entry(row.group).or_default().push(row);
         }
@@ -184,8 +192,8 @@ impl Summary {
     }
 
     /// Returns the requests that would fail. A script gets its client from the client's node.
-    pub(super) fn broken_requests(&self) -> Vec<Example> {
-        let complete = |(kind, example): (&String, &Example)| Example {
+    pub(super) fn broken_requests(&self) -> Vec<ExampleRequest> {
+        let complete = |(kind, example): (&String, &ExampleRequest)| ExampleRequest {
             client: example.client.as_ref().or_else(|| self.callers.get(kind)).cloned(),
             ..example.clone()
         };

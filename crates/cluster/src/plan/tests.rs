@@ -7,9 +7,9 @@ use quorate_api::shards::ShardMap;
 use quorate_api::traffic::{ObservedAccess, Observer as _, Origin, ScriptRun};
 use quorate_api::{OwnedCall, Transaction, Watch};
 
-use super::proposals::{Benefit, propose};
+use super::proposals::{SplitThresholds, propose};
 use super::recorder::{Recorder, Visibility};
-use super::rules::Rules;
+use super::rules::RoutingRules;
 use super::summary::Summary;
 
 const ALL: Visibility = Visibility { clients: true, users: true };
@@ -22,7 +22,7 @@ fn call(line: &str) -> OwnedCall {
 
 /// Sends `lines` in a pipeline. `A; B` is a transaction, and `A -> B` is a script that calls `B` on
 /// another node. The line `reconnect` continues on a new connection.
-fn watch(rules: &Rules, visibility: Visibility, lines: &[&str]) -> Summary {
+fn watch(rules: &RoutingRules, visibility: Visibility, lines: &[&str]) -> Summary {
     let [mut front, mut leader] = [(); 2].map(|()| Recorder::new(rules.clone(), visibility));
     let mut origin =
         Origin { id: 1, addr: "h:1", name: "web", user: b"ann", library: "py", is_pipelined: true };
@@ -54,12 +54,12 @@ fn watch(rules: &Rules, visibility: Visibility, lines: &[&str]) -> Summary {
     front.summary
 }
 
-fn rules(map: &ShardMap) -> Rules {
+fn rules(map: &ShardMap) -> RoutingRules {
     let caches = ["cache:", "app:cache:"].map(|text| (Prefix::new(0, text).unwrap(), ()));
-    Rules::new(map, PrefixSet::new(caches).unwrap())
+    RoutingRules::new(map, PrefixSet::new(caches).unwrap())
 }
 
-fn plan_for(map: &ShardMap, benefit: Benefit, lines: &[&str]) -> String {
+fn plan_for(map: &ShardMap, benefit: SplitThresholds, lines: &[&str]) -> String {
     let rules = rules(map);
     let groups = propose(&mut watch(&rules, ALL, lines), &rules.labels(), map, benefit);
     assert!(groups.iter().all(|group| group.command.is_some() || group.note.is_some()));
@@ -68,13 +68,17 @@ fn plan_for(map: &ShardMap, benefit: Benefit, lines: &[&str]) -> String {
 }
 
 fn plan(lines: &[&str]) -> String {
-    plan_for(&ShardMap::default(), Benefit::ANY, lines)
+    plan_for(&ShardMap::default(), SplitThresholds::ANY, lines)
 }
 
 /// Plans the helpful splits for one second, in which each line is sent at its rate.
 fn plan_under_load(cores: usize, rates: &[(&str, usize)]) -> String {
     let lines = Vec::from_iter(rates.iter().flat_map(|(line, rate)| vec![*line; *rate]));
-    plan_for(&ShardMap::default(), Benefit::new(Duration::from_secs(1), Some(cores)), &lines)
+    plan_for(
+        &ShardMap::default(),
+        SplitThresholds::new(Duration::from_secs(1), Some(cores)),
+        &lines,
+    )
 }
 
 fn check(visibility: Visibility, lines: &[&str]) -> Summary {
@@ -185,7 +189,7 @@ fn a_cache_is_spread_only_if_its_requests_permit_that() {
 #[test]
 fn keys_that_are_already_spread_get_no_command() {
     assert_eq!(
-        plan_for(&ShardMap::even(2), Benefit::ANY, &["GET a:1", "2/GET a"]),
+        plan_for(&ShardMap::even(2), SplitThresholds::ANY, &["GET a:1", "2/GET a"]),
         "quorate shard split --database 2"
     );
 }

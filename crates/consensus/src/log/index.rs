@@ -137,7 +137,7 @@ impl GroupEntryIndex {
         term: Term,
         data_bytes: u32,
         at: Position,
-        sink: &mut LiveCounts<'_>,
+        sink: &mut LiveEntryCounter<'_>,
     ) {
         self.truncate(index, sink);
         if self.slots.is_empty() {
@@ -151,7 +151,7 @@ impl GroupEntryIndex {
     }
 
     /// Applies a validated batch to the index. The batch's entries have no position yet.
-    pub(super) fn submitted(&mut self, batch: &LogBatch, sink: &mut LiveCounts<'_>) {
+    pub(super) fn submitted(&mut self, batch: &LogBatch, sink: &mut LiveEntryCounter<'_>) {
         if let Some((index, _)) = batch.reset_to {
             self.reset(index, sink);
         }
@@ -170,7 +170,7 @@ impl GroupEntryIndex {
         index: Index,
         term: Term,
         at: Position,
-        sink: &mut LiveCounts<'_>,
+        sink: &mut LiveEntryCounter<'_>,
     ) {
         let slot = index.0.checked_sub(self.first.0).and_then(|i| usize::try_from(i).ok());
         let slot = slot.and_then(|i| self.slots.get_mut(i));
@@ -182,7 +182,7 @@ impl GroupEntryIndex {
     }
 
     /// Removes all entries from `index` on.
-    pub(super) fn truncate(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
+    pub(super) fn truncate(&mut self, index: Index, sink: &mut LiveEntryCounter<'_>) {
         while self.next() > index {
             let Some(slot) = self.slots.pop_back() else { break };
             self.bytes_end = slot.before;
@@ -191,7 +191,7 @@ impl GroupEntryIndex {
     }
 
     /// Removes all entries up to `index`.
-    pub(super) fn purge(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
+    pub(super) fn purge(&mut self, index: Index, sink: &mut LiveEntryCounter<'_>) {
         while self.first <= index {
             let Some(slot) = self.slots.pop_front() else {
                 self.first = index.next();
@@ -207,7 +207,7 @@ impl GroupEntryIndex {
     }
 
     /// Removes all entries. The next entry will have the index after `index`.
-    pub(super) fn reset(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
+    pub(super) fn reset(&mut self, index: Index, sink: &mut LiveEntryCounter<'_>) {
         self.truncate(Index(0), sink);
         self.first = index.next();
     }
@@ -224,7 +224,7 @@ impl GroupEntryIndex {
 
     /// Applies a state record from the start of a segment, and drops the entries outside that
     /// state's range. Entries in the range that replay has not seen were in segments since removed.
-    pub(super) fn adopt(&mut self, state: GroupMetadata, sink: &mut LiveCounts<'_>) {
+    pub(super) fn adopt(&mut self, state: GroupMetadata, sink: &mut LiveEntryCounter<'_>) {
         self.purge(state.purged.0, sink);
         self.truncate(state.last.next(), sink);
         if self.slots.is_empty() {
@@ -236,7 +236,7 @@ impl GroupEntryIndex {
 
 /// The context with which changes to the index update each segment's count of live entries.
 #[derive(Debug)]
-pub(super) struct LiveCounts<'a> {
+pub(super) struct LiveEntryCounter<'a> {
     /// The segments whose counts of live entries are updated.
     pub(super) segments: &'a mut Segments,
     /// The `LogWriteId` of the batch that caused the change, or zero during recovery.

@@ -27,7 +27,7 @@ use super::draft::ZeroFillProgress;
 use super::encoder::END_BYTES;
 use super::error::{LogError, SubmitError, WriteFailure};
 use super::files::{SegmentFileJob, SegmentFileWorker};
-use super::index::{GroupEntryIndex, LiveCounts};
+use super::index::{GroupEntryIndex, LiveEntryCounter};
 use super::latency::RecentLatencies;
 use super::record::{Position, SaltedPosition, record_bytes};
 use super::segment::{OpenSegment, SegmentDescriptor, Segments};
@@ -493,7 +493,7 @@ impl WriteQueue {
         }
         let Some(group) = groups.get_mut(&batch.group) else { return };
         for entry in &batch.entries {
-            let sink = &mut LiveCounts { segments: &mut self.segments, batch: ticket.0 };
+            let sink = &mut LiveEntryCounter { segments: &mut self.segments, batch: ticket.0 };
             group.place(entry.index, entry.term, self.tail.at, sink);
             self.advance(record_bytes(entry.data.len() as u64));
         }

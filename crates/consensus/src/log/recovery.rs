@@ -23,7 +23,7 @@ use super::ballast::EmergencySpaceFile;
 use super::encoder::{END_BYTES, Encoder};
 use super::error::{IoErrorContext, LogError};
 use super::files::SegmentFileWorker;
-use super::index::LiveCounts;
+use super::index::LiveEntryCounter;
 use super::manifest::{MANIFEST, Manifest};
 use super::reader::{EntryLocation, PreparedLogRead};
 use super::record::{HEADER_BYTES, Position, RecordKind, record_bytes};
@@ -356,7 +356,7 @@ impl LogRecoveryState<'_> {
         let entries = PreparedLogRead { disk, dir, group: id, wanted }.read()?;
         let Some(group) = self.replay.groups.get_mut(&id) else { return Ok(()) };
         for entry in &entries {
-            let mut sink = LiveCounts { segments: &mut self.replay.segments, batch: 0 };
+            let mut sink = LiveEntryCounter { segments: &mut self.replay.segments, batch: 0 };
             group.place(entry.index, entry.term, encoder.place().at, &mut sink);
             encoder.entry(id, entry);
         }

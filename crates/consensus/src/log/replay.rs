@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::index::{GroupEntryIndex, LiveCounts};
+use super::index::{GroupEntryIndex, LiveEntryCounter};
 use super::record::{Position, RecordKind};
 use super::segment::Segments;
 use super::state::PossibleEntryLoss;
@@ -34,7 +34,7 @@ impl ReplayedLogState {
             return Ok(());
         }
         let group = self.groups.entry(header.group).or_default();
-        let sink = &mut LiveCounts { segments: &mut self.segments, batch: 0 };
+        let sink = &mut LiveEntryCounter { segments: &mut self.segments, batch: 0 };
         let point = (header.index, header.term);
         match header.kind {
             RecordKind::Entry => {

@@ -45,7 +45,7 @@ pub async fn accept(
     let shaken =
         quorate_env::timeout(env, HANDSHAKE_TIME, shake(env, secret, admission, stream)).await;
     let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
-    let Accepted { hello, mut stream, is_old } =
+    let AcceptedConnection { hello, mut stream, is_old } =
         shaken.inspect_err(|error| tracing::debug!(%addr, %error, "handshake failed")).ok()??;
     match hello.purpose {
         ConnectionPurpose::Control | ConnectionPurpose::Bulk => {
@@ -84,7 +84,7 @@ fn admit_relay(admission: &dyn PeerAdmissionPolicy, hello: &Hello) -> Result<(),
 }
 
 /// An incoming connection whose handshake has succeeded.
-struct Accepted {
+struct AcceptedConnection {
     hello: Hello,
     stream: Box<dyn Stream>,
     /// The dialler has announced no key, as nodes of 0.6.0 do.
@@ -97,7 +97,7 @@ async fn shake(
     secret: &Secret,
     admission: &dyn PeerAdmissionPolicy,
     mut stream: Box<dyn Stream>,
-) -> io::Result<Option<Accepted>> {
+) -> io::Result<Option<AcceptedConnection>> {
     let mut magic = [0; PEER_MAGIC.len()];
     stream.read_exact(&mut magic).await?;
     let said = take_message(&mut stream).await?;
@@ -129,7 +129,7 @@ async fn shake(
         ConnectionPurpose::Probe | ConnectionPurpose::MemoryCapacity => Ok(()),
         ConnectionPurpose::Relay | ConnectionPurpose::Shard(_) => admit_relay(admission, &hello),
         // The caller accepts or rejects a join request once the membership change is committed.
-        ConnectionPurpose::Join => return Ok(Some(Accepted { hello, stream, is_old })),
+        ConnectionPurpose::Join => return Ok(Some(AcceptedConnection { hello, stream, is_old })),
     };
     match verdict {
         Ok(()) => put_message(&mut stream, &[1]).await?,
@@ -139,7 +139,7 @@ async fn shake(
             return Ok(None);
         }
     }
-    Ok(Some(Accepted { hello, stream, is_old }))
+    Ok(Some(AcceptedConnection { hello, stream, is_old }))
 }
 
 /// Sends an empty WELCOME and then the reason, which every wire format can read.

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_api::settings::{ALL, Kind, Target};
+use quorate_api::settings::{ALL, Kind, SettingOwner};
 use quorate_api::{duration, size};
 use quorate_node::JoinMode;
 use quorate_node::config::live_settings;
@@ -73,7 +73,7 @@ fn check_sizes(config: &ServerConfig, engine: Engine) -> Vec<String> {
     }
     let live = live_settings(node);
     for definition in ALL {
-        if let (Target::Node(field), Kind::Size { bytes_min }) =
+        if let (SettingOwner::Node(field), Kind::Size { bytes_min }) =
             (definition.target, definition.kind)
         {
             // A size of 0 means that the setting is not set.

@@ -46,7 +46,7 @@ impl Server {
 
     /// Counts the blocking pops whose elements may still have to be pushed back to their keys.
     fn reclaiming(&self) -> usize {
-        let of_relays = self.member.machine().map_or(0, quorate_shards::Machine::reclaiming);
+        let of_relays = self.member.machine().map_or(0, quorate_shards::ShardHost::reclaiming);
         self.resp.reclaiming() + of_relays + Rc::strong_count(&self.pops) - 1
     }
 

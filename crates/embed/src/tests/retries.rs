@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_api::acl::AclVersion;
 use quorate_api::api::AdminFuture;
 use quorate_api::audit::Sender;
-use quorate_api::delivery::{Pop, UndeliveredPops, is_return};
+use quorate_api::delivery::{BlockingPop, UndeliveredPops, is_return};
 use quorate_api::error::{DISK_FULL, LEADER_SILENT};
 use quorate_api::stub::Stub;
 use quorate_api::tracking::{Invalidations, Tracker};
@@ -22,7 +22,7 @@ use quorate_api::{
     Transaction, command, handle,
 };
 use quorate_env::{Env, Net as _};
-use quorate_etcd::{Origin, gateway};
+use quorate_etcd::{ClientInfo, gateway};
 use quorate_http::MountRequest;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -141,7 +141,8 @@ impl FrontEnds {
         env.tasks.spawn(Box::pin(async move {
             while let Some(MountRequest { head, body, respond, .. }) = of_gateway.recv().await {
                 let read = async |most| Ok(body.read(most).await.ok().unwrap());
-                gateway::serve(Rc::clone(&etcd), (head, Origin::default()), read, respond).await;
+                gateway::serve(Rc::clone(&etcd), (head, ClientInfo::default()), read, respond)
+                    .await;
             }
         }));
         let mut options = quorate_http::Options::new("1.2.3");
@@ -302,7 +303,7 @@ fn an_undelivered_element_returns_after_a_suspect_batch_but_not_after_an_unknown
             ScriptedFailures { failures: [failure.clone(), failure].into(), submissions: 0 };
         let script = Rc::new(RefCell::new(script));
         let args = OwnedArgs::new(["BLPOP", "jobs", "0"]);
-        let pop = Pop::of(0, command::spec(CommandId::Blpop), args.as_args()).unwrap();
+        let pop = BlockingPop::of(0, command::spec(CommandId::Blpop), args.as_args()).unwrap();
         let reply = Reply::Array(vec![Reply::bulk(b"jobs"), Reply::bulk(b"job")]);
         let popped = pop.popped(&reply).into_iter().collect();
         let mut session = fake_node(&script).open();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::versioned::lock::{self, HeldLock, LockClaim, Outcome};
+use quorate_api::versioned::lock::{self, AcquireResult, HeldLock, LockClaim};
 use quorate_api::versioned::{Client as _, RetryTimeout, election, first};
 use tokio::sync::mpsc;
 
@@ -133,12 +133,12 @@ impl Versioned {
         });
         let lost = async {
             lease.lost().await;
-            Ok(Outcome::Lost)
+            Ok(AcquireResult::Lost)
         };
         match first(waiting, lost).await? {
-            Outcome::Held(held) if lease.is_alive() => Ok(Some(Lock { lease, held })),
-            Outcome::Held(_) | Outcome::Lost => Err(Refusal::LeaseNotFound.into()),
-            Outcome::TimedOut => Ok(None),
+            AcquireResult::Held(held) if lease.is_alive() => Ok(Some(Lock { lease, held })),
+            AcquireResult::Held(_) | AcquireResult::Lost => Err(Refusal::LeaseNotFound.into()),
+            AcquireResult::TimedOut => Ok(None),
         }
     }
 }

@@ -43,7 +43,7 @@ use super::internals::unchecked::{self, CheckedFiles};
 use super::internals::{self, Tables};
 use super::pin::PinnedTree;
 use super::waste::{GarbageEstimate, LoadLevel};
-use super::wire::{self, META, Meta};
+use super::wire::{self, META, TreeMeta};
 use crate::engine::{EngineError, FoundValue, View};
 use crate::memory::is_gone;
 use crate::point::{self, Moment};
@@ -165,7 +165,7 @@ impl DiskTree {
         cache: &Arc<Cache>,
         filter_bytes_max: u64,
         files_max: usize,
-    ) -> Result<(Self, Meta), EngineError> {
+    ) -> Result<(Self, TreeMeta), EngineError> {
         let mut base = Self {
             tree: RwLock::new(None),
             tables: RwLock::default(),
@@ -196,7 +196,7 @@ impl DiskTree {
         Ok((base, meta))
     }
 
-    fn open_tree(&self) -> Result<(AnyTree, Meta), EngineError> {
+    fn open_tree(&self) -> Result<(AnyTree, TreeMeta), EngineError> {
         let path = self.home.path();
         let in_parts = PartitioningPolicy::new(IN_PARTS.map(|it| it || self.is_filling()));
         guarded(|| {
@@ -223,7 +223,7 @@ impl DiskTree {
             self.seqno.fetch_max(next);
             self.visible.fetch_max(next);
             let meta = tree.get(META, SeqNo::MAX).map_err(told)?;
-            let meta = meta.map(|meta| Meta::decode(&meta)).transpose()?;
+            let meta = meta.map(|meta| TreeMeta::decode(&meta)).transpose()?;
             if meta.is_none() && tree.table_count() > 0 {
                 return Err(damage("the disk engine has table files but no metadata record"));
             }
@@ -401,7 +401,7 @@ impl DiskTree {
 
     /// Estimates how many bytes of the tree `changes` replace or delete, from a sample of about
     /// `count` records.
-    fn replaced_by(&self, changes: &Changes, count: u64) -> Result<u64, EngineError> {
+    fn replaced_by(&self, changes: &WriteBatch, count: u64) -> Result<u64, EngineError> {
         let Some(tables) = self.tables().filter(|tables| !tables.is_empty()) else { return Ok(0) };
         let step = changes.records.div_ceil(count).max(1);
         let (mut at, mut bytes, mut damaged) = (0, 0, None);
@@ -431,7 +431,7 @@ impl DiskTree {
 
     /// Writes all `changes`, including tombstones, atomically and durably. The meta record is
     /// written with them unless the state is still being loaded.
-    pub(super) fn flush(&self, changes: &Changes, meta: Meta) -> Result<(), EngineError> {
+    pub(super) fn flush(&self, changes: &WriteBatch, meta: TreeMeta) -> Result<(), EngineError> {
         point::arrive("flush", Moment::Before);
         let replaced = self.replaced_by(changes, LOOKED_UP)?;
         #[cfg(test)]
@@ -490,7 +490,7 @@ impl DiskTree {
     }
 
     /// Runs one step of compaction.
-    pub(super) fn compact(&self, step: &Compaction) -> Result<CompactionResult, EngineError> {
+    pub(super) fn compact(&self, step: &CompactionParams) -> Result<CompactionResult, EngineError> {
         point::arrive("compaction", Moment::Before);
         self.home.let_go()?;
         #[cfg(test)]
@@ -593,14 +593,14 @@ fn weigh(tree: &AnyTree) -> TreeStats {
 }
 
 /// Records to be written to the tree.
-pub(super) struct Changes {
+pub(super) struct WriteBatch {
     pub(super) view: Box<dyn View>,
     /// The number of records in `view`.
     pub(super) records: u64,
 }
 
 /// The parameters for one step of compaction.
-pub(super) struct Compaction {
+pub(super) struct CompactionParams {
     pub(super) table_bytes: u64,
     pub(super) flush_bytes: u64,
     pub(super) pace: LoadLevel,
@@ -608,7 +608,7 @@ pub(super) struct Compaction {
     /// True to merge all tables and drop their tombstones, because scans have skipped many.
     pub(super) purges: bool,
     /// The overlay, for estimating whether flushing it would free enough space to be worthwhile.
-    pub(super) recent: Option<Changes>,
+    pub(super) recent: Option<WriteBatch>,
 }
 
 /// The result of a step of compaction.

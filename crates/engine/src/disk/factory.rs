@@ -144,8 +144,8 @@ impl DiskFactory {
         Self { options, blocks, files_max, parts: 1, ahead: Mutex::default() }
     }
 
-    pub(super) fn opener(&self) -> Opener {
-        Opener {
+    pub(super) fn opener(&self) -> StateOpener {
+        StateOpener {
             options: self.options,
             parts: self.parts,
             blocks: Arc::clone(&self.blocks),
@@ -159,14 +159,14 @@ impl DiskFactory {
 }
 
 /// Opens states, on any thread.
-pub(super) struct Opener {
+pub(super) struct StateOpener {
     options: DiskOptions,
     parts: u16,
     blocks: Arc<Cache>,
     files_max: usize,
 }
 
-impl Opener {
+impl StateOpener {
     pub(super) fn open_at(&self, home: StateDir) -> Result<DiskEngine, EngineError> {
         let filter_bytes = self.options.part(self.parts).filter_bytes();
         let (base, meta) = DiskTree::open(home, &self.blocks, filter_bytes, self.files_max)?;

@@ -11,8 +11,8 @@
 //! been put since. Every put and delete updates the marks. The changes of the open batch are
 //! applied when the batch ends, so that the batch never evicts a mark that it still needs. Until
 //! then, lookups find the changed keys in the overlay, which is checked first; removing a key from
-//! the overlay without a tombstone requires [`MarkTable::turn_absent`]. Between batches, a caller
-//! that marks an absent key is told if this evicted another key's mark.
+//! the overlay without a tombstone requires [`PresenceTable::turn_absent`]. Between batches, a
+//! caller that marks an absent key is told if this evicted another key's mark.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -40,11 +40,11 @@ const CHANGES_KEPT: usize = 4096;
 /// the first words of all keys' tags, their second words, and so on.
 type Bucket = [u16; WORDS];
 /// A key's hash tag. The first word is never 0, because 0 marks a free slot.
-type Tag = [u16; TAG_WORDS];
+type HashTag = [u16; TAG_WORDS];
 
 /// A key's mark, which states whether the key has a plain record or no record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum KeyMark {
+pub(super) enum PresenceMark {
     /// The record exists and has no associated data, such as an expiry.
     Plain,
     /// There is no record.
@@ -55,18 +55,18 @@ pub(super) enum KeyMark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct KeySlot {
     bucket: usize,
-    tag: Tag,
+    tag: HashTag,
 }
 
 /// A key that was put or deleted in the open batch, and whether its record is plain now.
 #[derive(Clone, Copy, Debug)]
-struct Change {
+struct PendingMark {
     identity: KeySlot,
     plain: bool,
 }
 
 /// A hash table of fixed size with the marks of keys. In a full bucket, a new mark evicts another.
-pub(super) struct MarkTable {
+pub(super) struct PresenceTable {
     words: Vec<u16>,
     /// Where the first bucket is, so that each bucket fills two cache lines and does not touch a
     /// third.
@@ -75,7 +75,7 @@ pub(super) struct MarkTable {
     hasher: SipHasher13,
     /// First bytes of all keys that were ever marked. Keys with another first byte need no lookup.
     spaces: [bool; 256],
-    changes: Vec<Change>,
+    changes: Vec<PendingMark>,
     /// True if the most recent put or delete was noted, as the last element of `changes`.
     last_is_noted: bool,
     /// The number of marks that have been stored in a free slot so far.
@@ -92,7 +92,7 @@ fn tags(bucket: &Bucket) -> &[u16] {
     tags
 }
 
-fn position(bucket: &Bucket, tag: Tag) -> Option<usize> {
+fn position(bucket: &Bucket, tag: HashTag) -> Option<usize> {
     let same = |at: usize| {
         tag.iter().zip(tags(bucket).chunks(KEYS)).all(|(word, words)| words.get(at) == Some(word))
     };
@@ -101,7 +101,7 @@ fn position(bucket: &Bucket, tag: Tag) -> Option<usize> {
     firsts.enumerate().find(|(at, word)| **word == first && same(*at)).map(|(at, _)| at)
 }
 
-fn place(bucket: &mut Bucket, at: usize, tag: Tag) {
+fn place(bucket: &mut Bucket, at: usize, tag: HashTag) {
     let [_, _, _, _, tags @ ..] = bucket;
     for (words, word) in tags.chunks_mut(KEYS).zip(tag) {
         if let Some(place) = words.get_mut(at) {
@@ -110,20 +110,20 @@ fn place(bucket: &mut Bucket, at: usize, tag: Tag) {
     }
 }
 
-fn mark_at(bucket: &Bucket, at: usize) -> KeyMark {
-    if bucket[2] & (1 << at) == 0 { KeyMark::Plain } else { KeyMark::Absent }
+fn mark_at(bucket: &Bucket, at: usize) -> PresenceMark {
+    if bucket[2] & (1 << at) == 0 { PresenceMark::Plain } else { PresenceMark::Absent }
 }
 
-fn set_mark(bucket: &mut Bucket, at: usize, mark: KeyMark) {
+fn set_mark(bucket: &mut Bucket, at: usize, mark: PresenceMark) {
     match mark {
-        KeyMark::Plain => bucket[2] &= !(1 << at),
-        KeyMark::Absent => bucket[2] |= 1 << at,
+        PresenceMark::Plain => bucket[2] &= !(1 << at),
+        PresenceMark::Absent => bucket[2] |= 1 << at,
     }
 }
 
 /// Where a mark was placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Placement {
+enum InsertResult {
     /// The key already had a slot.
     Again,
     /// The mark was stored in a free slot.
@@ -148,32 +148,32 @@ fn victim(bucket: &mut Bucket) -> usize {
     at
 }
 
-fn put(bucket: &mut Bucket, tag: Tag, mark: KeyMark) -> Placement {
+fn put(bucket: &mut Bucket, tag: HashTag, mark: PresenceMark) -> InsertResult {
     if let Some(at) = position(bucket, tag) {
         // Only a key that was marked as plain counts as put again. One that was only looked up does
         // not.
-        if mark_at(bucket, at) == KeyMark::Plain {
+        if mark_at(bucket, at) == PresenceMark::Plain {
             bucket[0] |= 1 << at;
         }
         set_mark(bucket, at, mark);
-        return Placement::Again;
+        return InsertResult::Again;
     }
     let free = tags(bucket).iter().take(KEYS).position(|first| *first == 0);
     let at = free.unwrap_or_else(|| victim(bucket));
     place(bucket, at, tag);
     set_mark(bucket, at, mark);
-    if free.is_some() { Placement::Free } else { Placement::DrivingOut }
+    if free.is_some() { InsertResult::Free } else { InsertResult::DrivingOut }
 }
 
-fn remove(bucket: &mut Bucket, tag: Tag) {
+fn remove(bucket: &mut Bucket, tag: HashTag) {
     if let Some(at) = position(bucket, tag) {
         bucket[0] &= !(1 << at);
-        set_mark(bucket, at, KeyMark::Plain);
+        set_mark(bucket, at, PresenceMark::Plain);
         place(bucket, at, [0; TAG_WORDS]);
     }
 }
 
-impl MarkTable {
+impl PresenceTable {
     /// Marks for as many keys as fit into `bytes`. Memory that is never used is not allocated.
     pub(super) fn new(bytes: u64) -> Self {
         let buckets = usize::try_from(bytes).unwrap_or(usize::MAX) / BUCKET_BYTES;
@@ -221,7 +221,7 @@ impl MarkTable {
     }
 
     /// Returns the mark of `key` as of the end of the last batch.
-    pub(super) fn of(&self, key: &[u8]) -> Option<KeyMark> {
+    pub(super) fn of(&self, key: &[u8]) -> Option<PresenceMark> {
         if !self.may_have(key) {
             return None;
         }
@@ -238,9 +238,9 @@ impl MarkTable {
         if !self.note_space(key) {
             return false;
         }
-        let placed = self.bucket_mut(bucket).map(|bucket| put(bucket, tag, KeyMark::Absent));
-        self.placed += u64::from(placed == Some(Placement::Free));
-        placed == Some(Placement::DrivingOut)
+        let placed = self.bucket_mut(bucket).map(|bucket| put(bucket, tag, PresenceMark::Absent));
+        self.placed += u64::from(placed == Some(InsertResult::Free));
+        placed == Some(InsertResult::DrivingOut)
     }
 
     /// Changes the mark of `key`, if it has one, to absent, before the batch ends. No other mark is
@@ -253,7 +253,7 @@ impl MarkTable {
         if let Some(bucket) = self.bucket_mut(bucket)
             && let Some(at) = position(bucket, tag)
         {
-            set_mark(bucket, at, KeyMark::Absent);
+            set_mark(bucket, at, PresenceMark::Absent);
         }
     }
 
@@ -268,7 +268,7 @@ impl MarkTable {
         self.last_is_noted = self.may_have(key);
         if self.last_is_noted {
             let identity = self.identity(key);
-            self.changes.push(Change { identity, plain: false });
+            self.changes.push(PendingMark { identity, plain: false });
         }
     }
 
@@ -296,13 +296,14 @@ impl MarkTable {
         for changes in changes.chunks(TOGETHER) {
             // This loop loads the buckets into the CPU cache in parallel, and the next loop uses
             // them.
-            let bits = |change: &Change| self.bucket(change.identity.bucket).map_or(0, |it| it[0]);
+            let bits =
+                |change: &PendingMark| self.bucket(change.identity.bucket).map_or(0, |it| it[0]);
             std::hint::black_box(changes.iter().map(bits).fold(0, |all, bits| all | bits));
-            for Change { identity, plain } in changes {
+            for PendingMark { identity, plain } in changes {
                 let Some(bucket) = self.bucket_mut(identity.bucket) else { continue };
                 if *plain {
-                    let placed = put(bucket, identity.tag, KeyMark::Plain);
-                    self.placed += u64::from(placed == Placement::Free);
+                    let placed = put(bucket, identity.tag, PresenceMark::Plain);
+                    self.placed += u64::from(placed == InsertResult::Free);
                 } else {
                     remove(bucket, identity.tag);
                 }
@@ -338,11 +339,11 @@ mod tests {
         [7, a, b, c, d]
     }
 
-    fn has(keys: &MarkTable, key: &[u8]) -> bool {
-        keys.of(key) == Some(KeyMark::Plain)
+    fn has(keys: &PresenceTable, key: &[u8]) -> bool {
+        keys.of(key) == Some(PresenceMark::Plain)
     }
 
-    fn mark(keys: &mut MarkTable, all: impl Iterator<Item = u32>) {
+    fn mark(keys: &mut PresenceTable, all: impl Iterator<Item = u32>) {
         for n in all {
             keys.change(&key(n));
             keys.mark(&key(n));
@@ -352,7 +353,7 @@ mod tests {
 
     #[test]
     fn a_mark_lasts_from_the_end_of_its_batch_until_the_key_changes() {
-        let mut keys = MarkTable::new(64 * 1024);
+        let mut keys = PresenceTable::new(64 * 1024);
         keys.change(&key(1));
         keys.mark(&key(1));
         assert!(!has(&keys, &key(1)), "the batch is open");
@@ -376,7 +377,7 @@ mod tests {
 
     #[test]
     fn a_mark_belongs_to_the_put_before_it_and_to_no_earlier_one() {
-        let mut keys = MarkTable::new(64 * 1024);
+        let mut keys = PresenceTable::new(64 * 1024);
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
         // The first mark of a key with this first byte.
@@ -388,7 +389,7 @@ mod tests {
 
     #[test]
     fn the_empty_key_is_never_known_and_marks_no_other() {
-        let mut keys = MarkTable::new(64 * 1024);
+        let mut keys = PresenceTable::new(64 * 1024);
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
         keys.change(b"");
@@ -399,22 +400,22 @@ mod tests {
 
     #[test]
     fn an_absent_mark_lasts_until_the_key_is_put_or_deleted() {
-        let mut keys = MarkTable::new(64 * 1024);
+        let mut keys = PresenceTable::new(64 * 1024);
         for n in 1..=3 {
             keys.mark_absent(&key(n));
-            assert_eq!(keys.of(&key(n)), Some(KeyMark::Absent));
+            assert_eq!(keys.of(&key(n)), Some(PresenceMark::Absent));
         }
         mark(&mut keys, [1].into_iter());
         keys.change(&key(2));
         keys.end_batch();
         assert_eq!(
             [1, 2, 3, 4].map(|n| keys.of(&key(n))),
-            [Some(KeyMark::Plain), None, Some(KeyMark::Absent), None]
+            [Some(PresenceMark::Plain), None, Some(PresenceMark::Absent), None]
         );
         keys.clear();
         assert_eq!(keys.of(&key(3)), None);
         // An evicted mark must not describe the next key that gets its slot.
-        let mut keys = MarkTable::new(1);
+        let mut keys = PresenceTable::new(1);
         assert!((0..12).all(|n| !keys.mark_absent(&key(n))), "there are twelve places");
         mark(&mut keys, 100..112);
         assert_eq!((0..12).filter(|n| keys.of(&key(*n)).is_some()).count(), 0);
@@ -423,7 +424,7 @@ mod tests {
 
     #[test]
     fn a_first_put_is_not_taken_for_a_second_one_because_the_key_was_looked_for() {
-        let mut keys = MarkTable::new(1);
+        let mut keys = PresenceTable::new(1);
         mark(&mut keys, (0..6).chain(0..6));
         for n in 10..100 {
             keys.mark_absent(&key(n));
@@ -435,12 +436,12 @@ mod tests {
 
     #[test]
     fn absent_marks_are_evicted_first_and_evictions_are_reported() {
-        let mut keys = MarkTable::new(1);
+        let mut keys = PresenceTable::new(1);
         mark(&mut keys, 0..10);
         assert!(!keys.mark_absent(&key(100)) && !keys.mark_absent(&key(101)));
         for n in 102..200 {
             assert!(keys.mark_absent(&key(n)));
-            assert_eq!(keys.of(&key(n)), Some(KeyMark::Absent));
+            assert_eq!(keys.of(&key(n)), Some(PresenceMark::Absent));
         }
         assert_eq!((0..10).filter(|n| has(&keys, &key(*n))).count(), 10);
         // When no key is absent, the others are removed by age as usual.
@@ -453,11 +454,11 @@ mod tests {
 
     #[test]
     fn memory_counts_as_it_is_used() {
-        let mut keys = MarkTable::new(1 << 30);
+        let mut keys = PresenceTable::new(1 << 30);
         assert_eq!(keys.bytes(), 0);
         mark(&mut keys, 0..100);
         assert!((100 * 128..=100 * PAGE_BYTES).contains(&keys.bytes()));
-        let mut keys = MarkTable::new(64 * 1024);
+        let mut keys = PresenceTable::new(64 * 1024);
         mark(&mut keys, 0..10_000);
         assert!((64 * 1024..66 * 1024).contains(&keys.bytes()), "{}", keys.bytes());
     }
@@ -465,8 +466,8 @@ mod tests {
     #[test]
     fn marks_stay_within_capacity_and_favour_rewritten_keys() {
         // Enough for 12,288 keys.
-        let mut keys = MarkTable::new(128 * 1024);
-        let known = |keys: &MarkTable, all: std::ops::Range<u32>| {
+        let mut keys = PresenceTable::new(128 * 1024);
+        let known = |keys: &PresenceTable, all: std::ops::Range<u32>| {
             all.filter(|n| has(keys, &key(*n))).count()
         };
         mark(&mut keys, 0..5_000);
@@ -486,7 +487,7 @@ mod tests {
 
     #[test]
     fn a_tiny_table_forgets_marks_but_never_invents_them() {
-        let mut keys = MarkTable::new(1);
+        let mut keys = PresenceTable::new(1);
         mark(&mut keys, 0..100);
         assert_eq!((0..200).filter(|n| has(&keys, &key(*n))).count(), 12);
         assert_eq!((100..200).filter(|n| has(&keys, &key(*n))).count(), 0);

@@ -50,12 +50,12 @@ impl PinnedTree {
             Some(tables) if low < high => self.base.noting(|| {
                 let items = tables.range(low, high, self.needs_value);
                 Ok(if way == Direction::Up {
-                    Box::new(items) as Items
+                    Box::new(items) as TreeIter
                 } else {
                     Box::new(items.rev())
                 })
             })?,
-            _ => Box::new(std::iter::empty()) as Items,
+            _ => Box::new(std::iter::empty()) as TreeIter,
         };
         Ok(Range {
             base: &self.base,
@@ -84,7 +84,7 @@ impl Drop for PinnedTree {
     }
 }
 
-type Items = Box<dyn Iterator<Item = lsm_tree::Result<(UserKey, Option<UserValue>)>> + Send>;
+type TreeIter = Box<dyn Iterator<Item = lsm_tree::Result<(UserKey, Option<UserValue>)>> + Send>;
 type Record = (Vec<u8>, Bytes);
 
 /// The result of [`Range::next`].
@@ -101,7 +101,7 @@ pub(super) enum NextRecord {
 pub(super) struct Range<'a> {
     base: &'a DiskTree,
     way: Direction,
-    items: Items,
+    items: TreeIter,
     from: Vec<u8>,
     to: Vec<u8>,
     ahead: Option<Record>,

@@ -47,7 +47,7 @@ const VISITED_KEY_BYTES: usize = 64;
 
 /// The records of one range.
 #[derive(Debug, Default)]
-pub(super) struct Range {
+pub(super) struct CachedRange {
     records: BTreeMap<RangeKey, Bytes>,
     bytes: u64,
     /// The logical time of the range's last read, or 0 if it was never read.
@@ -58,7 +58,7 @@ fn weight(key: &[u8], value: &[u8]) -> u64 {
     (key.len() + value.len()) as u64 + RECORD_BYTES
 }
 
-impl Range {
+impl CachedRange {
     /// Sets or removes a record.
     fn change(&mut self, key: &[u8], value: Option<Bytes>) {
         self.bytes += value.as_ref().map_or(0, |value| weight(key, value));
@@ -108,20 +108,20 @@ struct MissCounter {
 
 /// The ranges for another thread to load, each with its size limit in bytes.
 #[derive(Debug)]
-pub(super) struct RangeLoad {
+pub(super) struct RangeLoadJob {
     grouping: RangeGrouping,
     wanted: Vec<(u64, u64)>,
 }
 
-/// The ranges of a [`RangeLoad`] that were small enough.
-pub(super) type LoadedRanges = Vec<(u64, Range)>;
+/// The ranges of a [`RangeLoadJob`] that were small enough.
+pub(super) type LoadedRanges = Vec<(u64, CachedRange)>;
 
-impl RangeLoad {
+impl RangeLoadJob {
     /// Reads the ranges from `state`, which must be the state at the start of the load.
     pub(super) fn run(&self, state: &dyn Reader) -> Result<LoadedRanges, EngineError> {
         let mut loaded = Vec::new();
         for &(number, bytes_max) in &self.wanted {
-            let (mut range, (from, to)) = (Range::default(), self.grouping.range(number));
+            let (mut range, (from, to)) = (CachedRange::default(), self.grouping.range(number));
             state.visit(&from, &to, &mut |key, value| {
                 let is_short = value.len() < COPIED_BYTES;
                 let value = if is_short { Bytes::copy_from_slice(value) } else { value.to_bytes() };
@@ -139,29 +139,29 @@ impl RangeLoad {
 }
 
 /// The changes of a range since its load began, in order.
-type Changes = Vec<(Box<[u8]>, Option<Bytes>)>;
+type PendingChanges = Vec<(Box<[u8]>, Option<Bytes>)>;
 
 /// A cache of entire ranges, keyed by their [numbers](RangeGrouping).
 #[derive(Debug, Default)]
 pub(super) struct RangeCache {
     grouping: Option<RangeGrouping>,
     bytes_max: u64,
-    ranges: BTreeMap<u64, Range>,
+    ranges: BTreeMap<u64, CachedRange>,
     bytes: u64,
     /// The highest range number that may have records.
     last: Option<u64>,
     /// The empty range that represents every range after `last`.
-    empty: Range,
+    empty: CachedRange,
     reads: Cell<u64>,
     missed: RefCell<BTreeMap<u64, MissCounter>>,
     /// The ranges to load next.
     due: RefCell<Vec<(u64, u64)>>,
     /// The ranges being loaded, with their changes since. If a range is removed from this map, its
     /// loaded records are discarded.
-    loading: Option<BTreeMap<u64, Changes>>,
+    loading: Option<BTreeMap<u64, PendingChanges>>,
     loading_bytes: u64,
     /// Dropped ranges, for another thread to free.
-    dropped: Vec<Range>,
+    dropped: Vec<CachedRange>,
 }
 
 impl RangeCache {
@@ -203,7 +203,7 @@ impl RangeCache {
 
     /// Returns the range that contains `key` if it is cached, and records the read.
     #[inline]
-    pub(super) fn of_key(&self, key: &[u8]) -> Option<&Range> {
+    pub(super) fn of_key(&self, key: &[u8]) -> Option<&CachedRange> {
         let number = self.number_of(key)?;
         // Ranges after `last` are known to be empty. A trial asks for one when it reads a new range
         // that exists only in its own layer.
@@ -217,7 +217,7 @@ impl RangeCache {
     }
 
     /// Returns the cached range that contains all keys from `from` to `to`, if there is one.
-    pub(super) fn of_keys(&self, (from, to): (&[u8], &[u8])) -> Option<&Range> {
+    pub(super) fn of_keys(&self, (from, to): (&[u8], &[u8])) -> Option<&CachedRange> {
         self.grouping?.is_one_range(from, to).then(|| self.of_key(from))?
     }
 
@@ -257,7 +257,7 @@ impl RangeCache {
     fn change_in(&mut self, number: u64, key: &[u8], value: impl FnOnce() -> Option<Bytes>) {
         if self.last < Some(number) {
             self.last = Some(number);
-            self.insert(number, Range::default());
+            self.insert(number, CachedRange::default());
         }
         if let Some(range) = self.ranges.get_mut(&number) {
             let before = range.bytes;
@@ -293,7 +293,7 @@ impl RangeCache {
         }
     }
 
-    fn insert(&mut self, number: u64, range: Range) {
+    fn insert(&mut self, number: u64, range: CachedRange) {
         self.bytes += range.bytes + RANGE_BYTES;
         self.missed.get_mut().remove(&number);
         self.ranges.insert(number, range);
@@ -318,7 +318,7 @@ impl RangeCache {
     /// therefore displace no range that is in use.
     #[cold]
     fn evict(&mut self) {
-        let rank = |range: &Range| (!range.records.is_empty(), range.read_at.get());
+        let rank = |range: &CachedRange| (!range.records.is_empty(), range.read_at.get());
         let mut all: Vec<_> = self.ranges.iter().map(|(number, it)| (rank(it), *number)).collect();
         all.sort_unstable();
         for (_, number) in all {
@@ -330,13 +330,13 @@ impl RangeCache {
     }
 
     /// Takes the dropped ranges, so that another thread can free them, which takes long.
-    pub(super) fn take_dropped(&mut self) -> Option<Vec<Range>> {
+    pub(super) fn take_dropped(&mut self) -> Option<Vec<CachedRange>> {
         (!self.dropped.is_empty()).then(|| std::mem::take(&mut self.dropped))
     }
 
     /// Starts the next load, which must read the current state. [`RangeCache::end_load`] must
     /// follow.
-    pub(super) fn begin_load(&mut self) -> Option<RangeLoad> {
+    pub(super) fn begin_load(&mut self) -> Option<RangeLoadJob> {
         let (grouping, due) = (self.grouping?, self.due.get_mut());
         due.retain(|(number, _)| !self.ranges.contains_key(number));
         if due.is_empty() || self.loading.is_some() {
@@ -350,7 +350,7 @@ impl RangeCache {
         let count = fits.count();
         let wanted: Vec<_> = due.drain(..count).collect();
         self.loading = Some(wanted.iter().map(|(number, _)| (*number, Vec::new())).collect());
-        Some(RangeLoad { grouping, wanted })
+        Some(RangeLoadJob { grouping, wanted })
     }
 
     /// Caches the loaded ranges, after applying the changes made during the load.

@@ -11,11 +11,11 @@ use super::base::DiskTree;
 use super::view::DiskView;
 use super::{DiskEngine, is_gone, merge};
 use crate::engine::{DeferReason, Engine, EngineError, FoundValue, Reader, View, Visitor};
-use crate::gaps::KnownGaps;
-use crate::read_only::CopyState;
+use crate::gaps::GapView;
+use crate::read_only::ReadOnlyBackend;
 use crate::way::Direction;
 
-pub(super) struct DiskCopy {
+pub(super) struct ReadOnlyState {
     overlays: Overlays,
     /// Serves reads in place of the engine, including reads from the disk.
     view: DiskView,
@@ -28,10 +28,10 @@ struct Overlays {
     layers: Vec<Box<dyn Engine>>,
     /// True when there is nothing below the overlays.
     is_all: bool,
-    gaps: KnownGaps,
+    gaps: GapView,
 }
 
-impl DiskCopy {
+impl ReadOnlyState {
     /// `None` if an overlay can't have a read-only copy.
     pub(super) fn of(engine: &DiskEngine) -> Option<Self> {
         let layers =
@@ -84,7 +84,7 @@ impl Reader for Overlays {
     }
 }
 
-impl Reader for DiskCopy {
+impl Reader for ReadOnlyState {
     fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.view.get(key)
     }
@@ -98,7 +98,7 @@ impl Reader for DiskCopy {
     }
 }
 
-impl CopyState for DiskCopy {
+impl ReadOnlyBackend for ReadOnlyState {
     fn view(&self) -> Box<dyn View> {
         let layers = self.overlays.layers.iter().map(|layer| layer.view()).collect();
         Box::new(self.view.again(layers))

@@ -5,11 +5,11 @@ use std::cell::{Cell, RefCell};
 
 use super::cache::RecordCache;
 use super::held::PinnedRecords;
-use super::marks::{KeyMark, MarkTable};
+use super::marks::{PresenceMark, PresenceTable};
 use super::ranges::RangeCache;
 use super::{is_gone, merge};
 use crate::engine::{DeferReason, EngineError, FoundValue, OldRecord, Reader, Visitor};
-use crate::gaps::Gaps;
+use crate::gaps::GapCache;
 use crate::memory::MemoryEngine;
 use crate::way::Direction;
 use crate::work::{FetchResult, Prefetch};
@@ -18,13 +18,13 @@ use crate::work::{FetchResult, Prefetch};
 pub(super) struct MemoryLayers {
     pub(super) cache: RecordCache,
     pub(super) ranges: RangeCache,
-    pub(super) marks: MarkTable,
+    pub(super) marks: PresenceTable,
     pub(super) recent: MemoryEngine,
     pub(super) flushing: Option<MemoryEngine>,
     pub(super) held: PinnedRecords,
     pub(super) base_is_empty: Cell<bool>,
     /// Ranges that have no records in these layers or in the tree.
-    pub(super) gaps: RefCell<Gaps>,
+    pub(super) gaps: RefCell<GapCache>,
 }
 
 impl Reader for MemoryLayers {
@@ -129,8 +129,8 @@ impl MemoryLayers {
             return self.below_recent(key).map(OldRecord::from);
         }
         match self.marks.of(key) {
-            Some(KeyMark::Plain) => Ok(OldRecord::Plain),
-            Some(KeyMark::Absent) => Ok(OldRecord::Absent),
+            Some(PresenceMark::Plain) => Ok(OldRecord::Plain),
+            Some(PresenceMark::Absent) => Ok(OldRecord::Absent),
             None => self.below_recent(key).map(OldRecord::from),
         }
     }

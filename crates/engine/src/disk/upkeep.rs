@@ -4,20 +4,20 @@
 use std::sync::Arc;
 
 use super::DiskEngine;
-use super::base::{Changes, Compaction, CompactionResult, TreeStats};
+use super::base::{CompactionParams, CompactionResult, TreeStats, WriteBatch};
 use super::cache::RecordCache;
 use super::errors::is_full;
-use super::marks::MarkTable;
+use super::marks::PresenceTable;
 use super::ranges::LoadedRanges;
 use super::throttle::{RUNS_THROTTLED, Throttle};
 use super::waste::LoadLevel;
-use super::wire::Meta;
+use super::wire::TreeMeta;
 use crate::engine::{Engine, EngineError};
 use crate::memory::{MemoryEngine, ReclaimQueue};
 use crate::work::{Work, WorkKind};
 
 /// The result of a piece of work.
-pub(super) enum Outcome {
+pub(super) enum WorkResult {
     Flushed(Result<bool, EngineError>),
     Compacted(Result<CompactionResult, EngineError>),
     /// The result of reopening the tree, which is false if readers prevented it.
@@ -26,7 +26,7 @@ pub(super) enum Outcome {
 }
 
 /// The result, and the size of the tree after work that may have changed it.
-pub(super) type Report = (Outcome, Option<TreeStats>);
+pub(super) type WorkReport = (WorkResult, Option<TreeStats>);
 
 /// The work in progress on other threads.
 #[derive(Debug, Default)]
@@ -92,8 +92,8 @@ pub(super) struct DiskSpace {
 }
 
 /// The changes that a flush of `overlay` would make.
-pub(super) fn changes_in(overlay: &MemoryEngine) -> Changes {
-    Changes { view: overlay.view(), records: overlay.stats().records }
+pub(super) fn changes_in(overlay: &MemoryEngine) -> WriteBatch {
+    WriteBatch { view: overlay.view(), records: overlay.stats().records }
 }
 
 impl DiskEngine {
@@ -109,13 +109,13 @@ impl DiskEngine {
         let changes = changes_in(self.resident.flushing.as_ref()?);
         self.busy.flush = true;
         let (base, done) = (Arc::clone(&self.base), self.outcomes.0.clone());
-        let meta = Meta { applied: self.flushing_applied };
+        let meta = TreeMeta { applied: self.flushing_applied };
         Some(Work::new(WorkKind::Flush, move || {
             let flushed = base.flush(&changes, meta);
             let figures = base.figures();
             drop((changes, base));
             // If the engine was dropped, nobody needs the result.
-            drop(done.send((Outcome::Flushed(flushed.map(|()| true)), Some(figures))));
+            drop(done.send((WorkResult::Flushed(flushed.map(|()| true)), Some(figures))));
         }))
     }
 
@@ -124,7 +124,7 @@ impl DiskEngine {
         self.wanted.compaction = false;
         let (base, done) = (Arc::clone(&self.base), self.outcomes.0.clone());
         let (is_short, is_quiet) = (self.space.is_short, self.clock.quiet >= QUIET);
-        let step = Compaction {
+        let step = CompactionParams {
             table_bytes: self.options.table_bytes(),
             flush_bytes: self.options.flush_bytes,
             pace: if is_short || is_quiet { LoadLevel::Rest } else { LoadLevel::Busy },
@@ -137,7 +137,7 @@ impl DiskEngine {
             let compacted = base.compact(&step);
             let figures = base.figures();
             drop((step, base));
-            drop(done.send((Outcome::Compacted(compacted), Some(figures))));
+            drop(done.send((WorkResult::Compacted(compacted), Some(figures))));
         });
         // A step keeps the priority with which it began. On a busy host, a large step at low
         // priority takes so long that it throttles the writes that continue meanwhile.
@@ -147,7 +147,7 @@ impl DiskEngine {
 
     /// Returns the overlay if the engine is idle and has not yet estimated the space that flushing
     /// it would free.
-    fn take_what_may_give_back(&mut self) -> Option<Changes> {
+    fn take_what_may_give_back(&mut self) -> Option<WriteBatch> {
         let is_time = self.clock.quiet >= QUIET && self.clock.looked_up_to < self.applied;
         if !is_time || self.in_batch || self.resident.flushing.is_some() {
             return None;
@@ -177,7 +177,7 @@ impl DiskEngine {
             let reopened = base.reopen();
             let figures = base.figures();
             drop(base);
-            drop(done.send((Outcome::Reopened(reopened), Some(figures))));
+            drop(done.send((WorkResult::Reopened(reopened), Some(figures))));
         })
     }
 
@@ -207,7 +207,7 @@ impl DiskEngine {
         let resident = &mut self.resident;
         let cache =
             std::mem::replace(&mut resident.cache, RecordCache::new(new.record_cache_bytes()));
-        let marks = std::mem::replace(&mut resident.marks, MarkTable::new(new.marks_bytes()));
+        let marks = std::mem::replace(&mut resident.marks, PresenceTable::new(new.marks_bytes()));
         self.replaced.push((cache, marks));
         resident.ranges.resize(new.range_cache_bytes());
         self.base.limit_filters(new.filter_bytes());
@@ -226,7 +226,7 @@ impl DiskEngine {
         Some(Work::new(WorkKind::Flush, move || {
             let loaded = load.run(&state);
             drop(state);
-            drop(done.send((Outcome::Loaded(loaded), None)));
+            drop(done.send((WorkResult::Loaded(loaded), None)));
         }))
     }
 
@@ -301,21 +301,21 @@ impl DiskEngine {
                 self.figures = figures;
             }
             match outcome {
-                Outcome::Loaded(loaded) => self.resident.ranges.end_load(loaded?),
-                Outcome::Flushed(result) => {
+                WorkResult::Loaded(loaded) => self.resident.ranges.end_load(loaded?),
+                WorkResult::Flushed(result) => {
                     self.busy.flush = false;
                     if self.judge(result)? {
                         self.flushed();
                     }
                 }
-                Outcome::Compacted(result) => {
+                WorkResult::Compacted(result) => {
                     self.busy.compact = false;
                     // A step that changed nothing was the last one.
                     let wants_flush = result.as_ref().is_ok_and(|step| step.wants_flush);
                     self.wanted.flush |= wants_flush;
                     self.wanted.compaction |= self.judge(result.map(|step| step.is_changed))?;
                 }
-                Outcome::Reopened(result) => {
+                WorkResult::Reopened(result) => {
                     (self.busy.flush, self.busy.compact) = (false, false);
                     // A living view keeps the tree open. The flush need not wait for that: files of
                     // a failed flush have other names than those of the next one, or are written

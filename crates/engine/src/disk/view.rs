@@ -9,7 +9,7 @@ use super::below::DiskScan;
 use super::pin::PinnedTree;
 use super::{is_gone, merge};
 use crate::engine::{EngineError, FoundValue, Reader, Step, View, Visitor, count_visited};
-use crate::gaps::{self, Gap, KnownGaps};
+use crate::gaps::{self, EmptyRange, GapView};
 use crate::way::Direction;
 use crate::work::{FetchResult, FetchedRange};
 
@@ -24,25 +24,25 @@ pub(super) struct DiskView {
     pin: PinnedTree,
     applied: u64,
     epoch: u64,
-    fetched: RefCell<(Vec<Read>, usize)>,
+    fetched: RefCell<(Vec<BaseLookup>, usize)>,
     /// The scanned ranges and their size in bytes, or `None` unless `remember_ranges` was called.
     ranges: Option<RefCell<(Vec<FetchedRange>, usize)>>,
     /// The gaps (ranges without records) that were known when the view was taken or that the view
     /// has found.
-    known: KnownGaps,
-    found: RefCell<Vec<Gap>>,
+    known: GapView,
+    found: RefCell<Vec<EmptyRange>>,
     _counted: Arc<()>,
 }
 
 /// A key, and its value in the base.
-type Read = (Box<[u8]>, Option<Bytes>);
+type BaseLookup = (Box<[u8]>, Option<Bytes>);
 
 impl DiskView {
     pub(super) fn new(
         layers: Vec<Box<dyn View>>,
         pin: PinnedTree,
         (applied, epoch): (u64, u64),
-        known: KnownGaps,
+        known: GapView,
         counted: Arc<()>,
     ) -> Self {
         Self {

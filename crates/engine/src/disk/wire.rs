@@ -141,12 +141,12 @@ fn split_long(mut stored: Bytes) -> Result<(Bytes, Bytes), EngineError> {
 
 /// The meta record, which describes the whole tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Meta {
+pub(super) struct TreeMeta {
     /// The index of the last entry whose batch is in the tree.
     pub(super) applied: u64,
 }
 
-impl Meta {
+impl TreeMeta {
     pub(super) fn encode(self) -> Vec<u8> {
         let mut out = vec![1];
         out.extend_from_slice(&self.applied.to_le_bytes());
@@ -201,6 +201,9 @@ mod tests {
             let decoded = decode(&tree_key(key), Bytes::from_static(b"v")).unwrap();
             assert_eq!(decoded, (key.to_vec(), Bytes::from_static(b"v")));
         }
-        assert_eq!(Meta::decode(&Meta { applied: 7 }.encode()).unwrap(), Meta { applied: 7 });
+        assert_eq!(
+            TreeMeta::decode(&TreeMeta { applied: 7 }.encode()).unwrap(),
+            TreeMeta { applied: 7 }
+        );
     }
 }

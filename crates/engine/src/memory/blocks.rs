@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::leaf::Leaf;
 use super::node::Node;
 use super::tree::start;
-use super::visit::{Start, descend};
+use super::visit::{ScanStart, descend};
 use crate::engine::{EngineError, Step, add_value};
 
 /// Counting this many leaves takes about as long as looking up one record.
@@ -58,8 +58,8 @@ fn each_leaf(
 /// As [`each_leaf`], below `node`. `None` is no bound.
 fn each_leaf_below(
     node: &Node,
-    mut from: Option<Start<'_>>,
-    mut to: Option<Start<'_>>,
+    mut from: Option<ScanStart<'_>>,
+    mut to: Option<ScanStart<'_>>,
     take: &mut impl FnMut(&Leaf, Range<usize>) -> Result<(), EngineError>,
 ) -> Result<(), EngineError> {
     match node {

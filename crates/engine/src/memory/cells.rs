@@ -30,7 +30,7 @@ const _: () = assert!(CELL_VALUE_BYTES_MAX < TOMBSTONE as usize);
 
 /// Invariant: the cells are sorted by key, and `starts[len]` is the length of `bytes`.
 #[derive(Debug)]
-pub(super) struct Cells {
+pub(super) struct PackedRecords {
     bytes: Vec<u8>,
     len: u8,
     value_lens: [u8; LEAF_MAX],
@@ -39,7 +39,7 @@ pub(super) struct Cells {
 }
 
 #[expect(clippy::indexing_slicing, reason = "places are below `len`, and starts within `bytes`")]
-impl Cells {
+impl PackedRecords {
     /// Creates an empty list of cells.
     pub(super) fn new() -> Self {
         Self { bytes: Vec::new(), len: 0, value_lens: [0; LEAF_MAX], starts: [0; LEAF_MAX + 1] }
@@ -411,7 +411,7 @@ mod tests {
 
     type Model = Vec<(Vec<u8>, Vec<u8>)>;
 
-    fn all(cells: &Cells) -> Model {
+    fn all(cells: &PackedRecords) -> Model {
         let record = |at| ([cells.prefix(), cells.suffix(at)].concat(), cells.value(at).to_vec());
         (0..cells.len()).map(record).collect()
     }
@@ -429,7 +429,7 @@ mod tests {
         fn cells_hold_what_a_sorted_list_holds(
             steps in prop::collection::vec((key(), 0..100_u8, 0..4_u8), 0..120),
         ) {
-            let (mut cells, mut model) = (Cells::new(), Model::new());
+            let (mut cells, mut model) = (PackedRecords::new(), Model::new());
             for (key, length, step) in steps {
                 let value = vec![length; usize::from(length)];
                 let at = model.partition_point(|(other, _)| *other < key);

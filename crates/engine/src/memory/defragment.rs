@@ -7,7 +7,7 @@ use super::key::SearchKey;
 use super::node::{Node, SharedNode, TreeAccounting, own};
 
 /// One step of a pass over the tree.
-pub(super) struct Step {
+pub(super) struct DefragStep {
     /// The number of bytes that this step may still copy.
     bytes_left: usize,
     /// The nodes that were copied. They are freed only at the end of the step, or each copy would
@@ -15,7 +15,7 @@ pub(super) struct Step {
     originals: Vec<SharedNode>,
 }
 
-impl Step {
+impl DefragStep {
     pub(super) fn new(bytes: usize) -> Self {
         Self { bytes_left: bytes, originals: Vec::new() }
     }

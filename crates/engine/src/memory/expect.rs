@@ -8,7 +8,7 @@
 
 use std::hint::black_box;
 
-use super::heads::RoughPosition;
+use super::heads::ApproxPosition;
 use super::inner::InnerNode;
 use super::key::SearchKey;
 use super::leaf::Leaf;
@@ -30,7 +30,7 @@ struct Lookup<'a> {
     /// The node's parent, and the node's index in that parent.
     parent: Option<(&'a InnerNode, usize)>,
     /// Where the key belongs in the inner node.
-    spot: RoughPosition<'a>,
+    spot: ApproxPosition<'a>,
     path: Path,
     /// The likely index of the record in its leaf.
     at: Option<usize>,
@@ -148,7 +148,7 @@ fn at_leaves<'a>(
         probe: keys.next().map_or_else(SearchKey::default, SearchKey::new),
         node: root,
         parent: None,
-        spot: RoughPosition::Rank(0),
+        spot: ApproxPosition::Rank(0),
         path: Path::default(),
         at: None,
     });

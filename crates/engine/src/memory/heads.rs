@@ -47,7 +47,7 @@ pub(super) struct KeyPrefixes {
     beginning: CommonPrefix,
     lines: Box<PrefixBlocks>,
     /// The longest run of equal heads, if it is long enough to help.
-    run: Option<Box<TieRun>>,
+    run: Option<Box<TieBreakPrefixes>>,
 }
 
 /// The heads, in blocks of one cache line. Slots after the last head hold the maximum value.
@@ -64,7 +64,7 @@ struct PrefixBlocks {
 /// several record spaces and share nothing, but the separators of one space share most of their
 /// bytes.
 #[derive(Clone, Debug)]
-struct TieRun {
+struct TieBreakPrefixes {
     start: usize,
     end: usize,
     /// The head that all separators of the run share.
@@ -75,7 +75,7 @@ struct TieRun {
 
 /// A key's approximate position, as determined from the last head of each block.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum RoughPosition<'a> {
+pub(super) enum ApproxPosition<'a> {
     /// The key's rank.
     Rank(usize),
     /// The block to search.
@@ -150,7 +150,7 @@ impl KeyPrefixes {
         self.run = if depth < RUNS_NESTED { self.longest_run(separators, depth) } else { None };
     }
 
-    fn longest_run(&self, separators: &[Key], depth: usize) -> Option<Box<TieRun>> {
+    fn longest_run(&self, separators: &[Key], depth: usize) -> Option<Box<TieBreakPrefixes>> {
         let mut longest = 0..0;
         let mut start = 0;
         for equal in self.heads().chunk_by(|a, b| a == b) {
@@ -169,7 +169,7 @@ impl KeyPrefixes {
         let head = *self.heads().get(start)?;
         let mut heads = Self::new();
         heads.set_within(separators, depth + 1);
-        Some(Box::new(TieRun { start, end, head, heads }))
+        Some(Box::new(TieBreakPrefixes { start, end, head, heads }))
     }
 
     /// Copies the heads of a copied node.
@@ -193,19 +193,19 @@ impl KeyPrefixes {
         &'a self,
         separators: &'a [Key],
         probe: &SearchKey<'_>,
-    ) -> RoughPosition<'a> {
+    ) -> ApproxPosition<'a> {
         let (mut heads, mut separators, mut before) = (self, separators, 0);
         loop {
             let beginning = heads.beginning.compare(probe);
             match beginning.then_with(|| heads.compare_long(separators, probe)) {
-                Ordering::Less => return RoughPosition::Rank(before),
-                Ordering::Greater => return RoughPosition::Rank(before + separators.len()),
+                Ordering::Less => return ApproxPosition::Rank(before),
+                Ordering::Greater => return ApproxPosition::Rank(before + separators.len()),
                 Ordering::Equal => {}
             }
             let wanted = probe.head(heads.common);
             let Some(run) = heads.run.as_ref().filter(|run| run.head == wanted) else {
                 let block = block_of(&heads.lines.tops, wanted);
-                return RoughPosition::Block { heads, separators, before, block, wanted };
+                return ApproxPosition::Block { heads, separators, before, block, wanted };
             };
             separators = separators.get(run.start..run.end).unwrap_or_default();
             before += run.start;
@@ -264,8 +264,8 @@ impl PrefixBlocks {
     }
 }
 
-impl RoughPosition<'_> {
-    /// Prefetches what [`RoughPosition::rank`] will read, and returns the ranks that are still
+impl ApproxPosition<'_> {
+    /// Prefetches what [`ApproxPosition::rank`] will read, and returns the ranks that are still
     /// possible.
     #[inline]
     pub(super) fn prefetch(&self) -> Range<usize> {

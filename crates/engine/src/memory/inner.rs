@@ -1,7 +1,7 @@
 //! Implements the B+tree's inner nodes, which hold child pointers and the separator keys between
 //! them.
 
-use super::heads::{HEADS_BYTES, KeyPrefixes, RoughPosition};
+use super::heads::{ApproxPosition, HEADS_BYTES, KeyPrefixes};
 use super::key::{Key, SearchKey};
 use super::ledger::key_bytes;
 use super::node::{Node, SharedNode, TreeAccounting, own};
@@ -85,7 +85,7 @@ impl InnerNode {
     /// Returns the approximate position of `probe`. Prefetches the heads that determine the exact
     /// position, and the corresponding child pointers.
     #[inline]
-    pub(super) fn spot(&self, probe: &SearchKey<'_>) -> RoughPosition<'_> {
+    pub(super) fn spot(&self, probe: &SearchKey<'_>) -> ApproxPosition<'_> {
         let spot = self.heads.spot(&self.separators, probe);
         let ranks = spot.prefetch();
         let children = self.children.get(ranks.start..ranks.end.min(self.len()));

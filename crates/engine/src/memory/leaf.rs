@@ -1,6 +1,6 @@
 //! Implements the B+tree's leaves, which hold records in key order.
 
-use super::cells::Cells;
+use super::cells::PackedRecords;
 use super::fingerprint::Fingerprints;
 use super::key::{Key, SearchKey};
 use super::node::{Node, TreeAccounting};
@@ -8,7 +8,7 @@ use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, LEAF_MAX};
 use super::tombstone::GONE;
 use super::value::{NewValue, Value};
-use super::values::Values;
+use super::values::HeapValues;
 use crate::engine::FoundValue;
 
 /// A deletion that leaves fewer records than this merges or refills the leaf. Well below half, so
@@ -33,8 +33,8 @@ const _: () = assert!(LEAF_MAX.is_multiple_of(8), "fingerprints are searched in 
 #[derive(Debug)]
 pub(super) struct Leaf {
     prints: Fingerprints,
-    cells: Cells,
-    values: Values,
+    cells: PackedRecords,
+    values: HeapValues,
     /// Where the next insertion goes if keys arrive in ascending order.
     run_at: u8,
     /// The number of consecutive insertions at `run_at`.
@@ -46,7 +46,8 @@ pub(super) struct Leaf {
 impl Leaf {
     /// An empty leaf.
     pub(super) fn new() -> Self {
-        let (prints, cells, values) = (Fingerprints::new(), Cells::new(), Values::default());
+        let (prints, cells, values) =
+            (Fingerprints::new(), PackedRecords::new(), HeapValues::default());
         Self { prints, cells, values, run_at: 0, run: 0, descent: 0 }
     }
 
@@ -78,7 +79,7 @@ impl Leaf {
 
     /// The keys.
     #[inline]
-    pub(super) fn cells(&self) -> &Cells {
+    pub(super) fn cells(&self) -> &PackedRecords {
         &self.cells
     }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::MemoryView;
 use crate::engine::{Reader, View};
-use crate::read_only::CopyState;
+use crate::read_only::ReadOnlyBackend;
 
-impl CopyState for MemoryView {
+impl ReadOnlyBackend for MemoryView {
     fn view(&self) -> Box<dyn View> {
         Box::new(Self {
             root: self.root.clone(),

@@ -14,7 +14,7 @@ use super::prefetch::Queue;
 use super::reclaim::ReclaimQueue;
 use super::sizes::LEAF_MAX;
 use super::value::{NewValue, SMALL_BYTES_MAX, Value};
-use super::visit::{self, Start, VisitEnd};
+use super::visit::{self, ScanEnd, ScanStart};
 use crate::engine::{FoundValue, OwnedRecord, Visitor};
 
 /// A persistent B+tree: cloning the root freezes it.
@@ -98,14 +98,14 @@ impl Tree {
         record
     }
 
-    fn start<'k>(&self, key: &'k [u8]) -> Start<'k> {
+    fn start<'k>(&self, key: &'k [u8]) -> ScanStart<'k> {
         let probe = SearchKey::new(key);
         (key, self.find_leaf(&probe, self.paths.find(probe.hash())).path)
     }
 
     /// Remembers the path to the record at which a visit has ended, because that record is often
     /// changed next.
-    fn remember(&self, ended: VisitEnd) {
+    fn remember(&self, ended: ScanEnd) {
         ended.into_iter().for_each(|(hash, path)| self.paths.set(hash, path));
     }
 
@@ -259,7 +259,11 @@ impl Tree {
     }
 
     pub(super) fn defragment(&mut self, from: &[u8], bytes: usize) -> Option<Vec<u8>> {
-        defragment::Step::new(bytes).run(&mut self.root, &SearchKey::new(from), &mut self.books)
+        defragment::DefragStep::new(bytes).run(
+            &mut self.root,
+            &SearchKey::new(from),
+            &mut self.books,
+        )
     }
 
     /// Removes everything. O(1).
@@ -284,7 +288,7 @@ pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<FoundValue<'a>> {
 }
 
 /// Where a visit from `key` begins below `root`.
-pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> Start<'k> {
+pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> ScanStart<'k> {
     (key, search(root, &SearchKey::new(key)).path)
 }
 

@@ -17,11 +17,11 @@ pub(super) struct UndoLog {
     is_on: bool,
     /// The key of each step, followed by the bytes that the step has replaced.
     bytes: Vec<u8>,
-    steps: Vec<Step>,
+    steps: Vec<UndoEntry>,
 }
 
 #[derive(Debug)]
-struct Step {
+struct UndoEntry {
     start: usize,
     key_bytes: usize,
     before: PriorValue,
@@ -56,7 +56,7 @@ impl UndoLog {
             self.bytes.clear();
             self.steps.clear();
             self.bytes.shrink_to(KEPT_BYTES_MAX);
-            self.steps.shrink_to(KEPT_BYTES_MAX / size_of::<Step>());
+            self.steps.shrink_to(KEPT_BYTES_MAX / size_of::<UndoEntry>());
         }
     }
 
@@ -102,14 +102,14 @@ impl UndoLog {
     }
 
     fn push(&mut self, key: &[u8], before: PriorValue, replaced: &[u8]) {
-        self.steps.push(Step { start: self.bytes.len(), key_bytes: key.len(), before });
+        self.steps.push(UndoEntry { start: self.bytes.len(), key_bytes: key.len(), before });
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(replaced);
     }
 
     /// Restores all saved records, and calls `restored` with each key.
     pub(super) fn undo(&mut self, tree: &mut Tree, mut restored: impl FnMut(&[u8])) {
-        while let Some(Step { start, key_bytes, before }) = self.steps.pop() {
+        while let Some(UndoEntry { start, key_bytes, before }) = self.steps.pop() {
             let (key, bytes) = self.bytes.split_at(start).1.split_at(key_bytes);
             match before {
                 PriorValue::Nothing => tree.remove(key),

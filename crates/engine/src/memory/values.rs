@@ -13,13 +13,13 @@ const _: () = assert!(LEAF_MAX < u64::BITS as usize, "a bit for each record");
 /// The separately allocated values of one leaf. Invariant: `array` has one value for each set bit
 /// of `places`, in the same order.
 #[derive(Debug, Default)]
-pub(super) struct Values {
+pub(super) struct HeapValues {
     array: Vec<Value>,
     /// Bit `n` is set if the value of record `n` is in `array`.
     places: u64,
 }
 
-impl Values {
+impl HeapValues {
     /// Returns the value of record `at`, unless that value is stored inline.
     #[inline]
     pub(super) fn get(&self, at: usize) -> Option<&Value> {

@@ -12,13 +12,13 @@ use crate::engine::{OwnedRecord, Visitor};
 const STACK_KEY_BYTES: usize = 96;
 
 /// Where a visit begins: a key, and the path to the leaf where it belongs.
-pub(super) type Start<'a> = (&'a [u8], Path);
+pub(super) type ScanStart<'a> = (&'a [u8], Path);
 
 /// The record at which a visitor has ended its visit: the hash of its key, and the path to it.
-pub(super) type VisitEnd = Option<(u64, Path)>;
+pub(super) type ScanEnd = Option<(u64, Path)>;
 
 /// Visits the records from `from` on with `key < to` in ascending order (`to` empty: to the end).
-pub(super) fn up(root: &Node, from: Start<'_>, to: &[u8], visitor: Visitor<'_>) -> VisitEnd {
+pub(super) fn up(root: &Node, from: ScanStart<'_>, to: &[u8], visitor: Visitor<'_>) -> ScanEnd {
     up_below(root, Some(from), to, visitor).break_value()?
 }
 
@@ -26,9 +26,9 @@ pub(super) fn up(root: &Node, from: Start<'_>, to: &[u8], visitor: Visitor<'_>) 
 pub(super) fn back(
     root: &Node,
     from: &[u8],
-    to: Option<Start<'_>>,
+    to: Option<ScanStart<'_>>,
     visitor: Visitor<'_>,
-) -> VisitEnd {
+) -> ScanEnd {
     back_below(root, from, to, visitor).break_value()?
 }
 
@@ -49,7 +49,7 @@ pub(super) fn nth(
 pub(super) fn nth_back(
     root: &Node,
     from: &[u8],
-    to: Option<Start<'_>>,
+    to: Option<ScanStart<'_>>,
     mut before: usize,
 ) -> Option<(OwnedRecord, Path)> {
     let (leaf, at, path) = nth_back_below(root, to, &mut before)?;
@@ -59,13 +59,13 @@ pub(super) fn nth_back(
 
 /// Returns the index of the child that `start` leads to, and advances `start` by one level.
 #[inline]
-pub(super) fn descend(start: &mut Option<Start<'_>>) -> Option<usize> {
+pub(super) fn descend(start: &mut Option<ScanStart<'_>>) -> Option<usize> {
     start.as_mut().map(|(_, path)| path.next_place())
 }
 
 /// Prepends the child index `at` to the path of the record at which a scan has ended.
 #[inline]
-fn ended_below(flow: ControlFlow<VisitEnd>, at: usize) -> ControlFlow<VisitEnd> {
+fn ended_below(flow: ControlFlow<ScanEnd>, at: usize) -> ControlFlow<ScanEnd> {
     flow.map_break(|ended| ended.map(|(hash, path)| (hash, path.below(at))))
 }
 
@@ -92,7 +92,7 @@ fn nth_below<'a>(
 
 fn nth_back_below<'a>(
     node: &'a Node,
-    mut to: Option<Start<'_>>,
+    mut to: Option<ScanStart<'_>>,
     before: &mut usize,
 ) -> Option<(&'a Leaf, usize, Path)> {
     match node {
@@ -117,10 +117,10 @@ fn nth_back_below<'a>(
 
 fn up_below(
     node: &Node,
-    mut from: Option<Start<'_>>,
+    mut from: Option<ScanStart<'_>>,
     to: &[u8],
     visitor: Visitor<'_>,
-) -> ControlFlow<VisitEnd> {
+) -> ControlFlow<ScanEnd> {
     match node {
         Node::Inner(inner) => (descend(&mut from).unwrap_or(0)..inner.len()).try_for_each(|at| {
             ended_below(up_below(inner.child(at), from.take(), to, visitor), at)
@@ -140,9 +140,9 @@ fn up_below(
 fn back_below(
     node: &Node,
     from: &[u8],
-    mut to: Option<Start<'_>>,
+    mut to: Option<ScanStart<'_>>,
     visitor: Visitor<'_>,
-) -> ControlFlow<VisitEnd> {
+) -> ControlFlow<ScanEnd> {
     match node {
         Node::Inner(inner) => {
             let last = descend(&mut to).unwrap_or(inner.len() - 1);
@@ -165,7 +165,7 @@ fn show(
     leaf: &Leaf,
     places: impl Iterator<Item = usize>,
     visitor: Visitor<'_>,
-) -> ControlFlow<VisitEnd> {
+) -> ControlFlow<ScanEnd> {
     let prefix = leaf.cells().prefix();
     let (mut short, mut long) = ([0; STACK_KEY_BYTES], Vec::new());
     if let Some(target) = short.get_mut(..prefix.len()) {

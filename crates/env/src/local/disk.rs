@@ -13,11 +13,11 @@ use crate::disk::{DirLock, Disk, DiskFile, OpenMode};
 /// process exits. Clones share the same files.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
-    tree: Arc<Mutex<Tree>>,
+    tree: Arc<Mutex<FileTree>>,
 }
 
 #[derive(Debug, Default)]
-struct Tree {
+struct FileTree {
     /// The files and directories by path. A directory has the value `None`.
     entries: BTreeMap<PathBuf, Option<SharedFile>>,
     locked: Vec<PathBuf>,
@@ -25,7 +25,7 @@ struct Tree {
 
 #[derive(Debug)]
 struct MemoryLock {
-    tree: Arc<Mutex<Tree>>,
+    tree: Arc<Mutex<FileTree>>,
     path: PathBuf,
 }
 
@@ -37,14 +37,14 @@ impl Drop for MemoryLock {
     }
 }
 
-fn lock(tree: &Mutex<Tree>) -> MutexGuard<'_, Tree> {
+fn lock(tree: &Mutex<FileTree>) -> MutexGuard<'_, FileTree> {
     tree.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The reported free space. The memory still available is unknown, so this is just a large number.
 const FREE_BYTES: u64 = 1 << 40;
 
-impl Tree {
+impl FileTree {
     fn need_parent(&self, path: &Path) -> io::Result<()> {
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         match parent.map(|parent| self.entries.get(parent)) {
@@ -79,7 +79,7 @@ impl MemoryDisk {
         Self::default()
     }
 
-    fn tree(&self) -> MutexGuard<'_, Tree> {
+    fn tree(&self) -> MutexGuard<'_, FileTree> {
         lock(&self.tree)
     }
 }

@@ -18,7 +18,7 @@ use rustix::io::Errno;
 #[cfg(target_os = "linux")]
 pub(super) use linux::Linux as Native;
 #[cfg(not(target_os = "linux"))]
-pub(super) use portable::Portable as Native;
+pub(super) use portable::PosixPlatform as Native;
 
 /// Operations that POSIX does not provide.
 pub(super) trait Platform: Debug + Send + Sync + 'static {

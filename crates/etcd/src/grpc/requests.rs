@@ -18,7 +18,7 @@ use crate::wire::RecvResult;
 /// connection. The limits on calls bound the memory of these messages.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 
-pub(super) struct Requests<'a> {
+pub(super) struct RequestReader<'a> {
     body: RecvStream,
     deframer: Deframer,
     /// The buffer pool charge for the latest message, until the call ends or requests another.
@@ -30,7 +30,7 @@ pub(super) struct Requests<'a> {
     incomplete: usize,
 }
 
-impl<'a> Requests<'a> {
+impl<'a> RequestReader<'a> {
     pub(super) fn new(call: &Call, windows: &'a FlowControl, body: RecvStream) -> Self {
         Self {
             body,
@@ -109,7 +109,7 @@ impl<'a> Requests<'a> {
     }
 }
 
-impl Drop for Requests<'_> {
+impl Drop for RequestReader<'_> {
     fn drop(&mut self) {
         // `h2` returns the credit of a dropped stream to the connection.
         self.set_withheld(0);

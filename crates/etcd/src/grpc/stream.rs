@@ -14,11 +14,11 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 
 use super::CONTENT_TYPE;
-use super::requests::Requests;
+use super::requests::RequestReader;
 use super::windows::FlowControl;
 use crate::call::{Call, Metadata};
 use crate::method::Method;
-use crate::peer::{Peer, QueuedResponse, SizeClass};
+use crate::peer::{ClientConnection, QueuedResponse, SizeClass};
 use crate::server::Server;
 use crate::services;
 use crate::stats::CallRecorder;
@@ -30,7 +30,7 @@ const METADATA: [&str; 2] = ["token", "hasleader"];
 /// Serves a call to its end.
 pub(super) async fn serve(
     server: &Rc<Server>,
-    peer: &Rc<Peer>,
+    peer: &Rc<ClientConnection>,
     windows: &FlowControl,
     request: Request<RecvStream>,
     mut respond: SendResponse<QueuedResponse>,
@@ -46,8 +46,8 @@ pub(super) async fn serve(
     };
     let stream = Stream {
         server,
-        requests: RefCell::new(Requests::new(&call, windows, body)),
-        responses: RefCell::new(Responses::Unbegun(respond)),
+        requests: RefCell::new(RequestReader::new(&call, windows, body)),
+        responses: RefCell::new(ResponseSender::Unbegun(respond)),
     };
     let mut deadline = timeout.map(|timeout| server.env.clock.sleep(timeout));
     let mut serving = pin!(services::serve(&call, &stream));
@@ -78,7 +78,7 @@ fn is_grpc(head: &Parts) -> bool {
 
 async fn begin<'a>(
     server: &'a Rc<Server>,
-    peer: &Rc<Peer>,
+    peer: &Rc<ClientConnection>,
     head: Parts,
 ) -> Result<(Call, CallRecorder<'a>), Status> {
     let Parts { uri, headers, .. } = head;
@@ -123,7 +123,7 @@ fn end_at_once(respond: &mut SendResponse<QueuedResponse>, result: &Result<(), S
 
 /// Answers a request of HTTP/2 that is not gRPC. No browser can send one that is, so gRPC needs no
 /// check of `Host` or `Origin`.
-fn refuse_other(peer: &Peer, respond: &mut SendResponse<QueuedResponse>) {
+fn refuse_other(peer: &ClientConnection, respond: &mut SendResponse<QueuedResponse>) {
     let text =
         "This port accepts HTTP/2 only for etcd's gRPC API. Use HTTP/1.1 for everything else.\n";
     let mut head = Response::new(());
@@ -138,12 +138,12 @@ fn refuse_other(peer: &Peer, respond: &mut SendResponse<QueuedResponse>) {
 
 struct Stream<'a> {
     server: &'a Server,
-    requests: RefCell<Requests<'a>>,
-    responses: RefCell<Responses>,
+    requests: RefCell<RequestReader<'a>>,
+    responses: RefCell<ResponseSender>,
 }
 
 /// The headers go with the first response. A call that fails before it has only trailers.
-enum Responses {
+enum ResponseSender {
     Unbegun(SendResponse<QueuedResponse>),
     Begun(SendStream<QueuedResponse>),
 }
@@ -151,15 +151,15 @@ enum Responses {
 impl Stream<'_> {
     fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
         match &mut *self.responses.borrow_mut() {
-            Responses::Unbegun(respond) => respond.poll_reset(cx).map(drop),
-            Responses::Begun(body) => body.poll_reset(cx).map(drop),
+            ResponseSender::Unbegun(respond) => respond.poll_reset(cx).map(drop),
+            ResponseSender::Begun(body) => body.poll_reset(cx).map(drop),
         }
     }
 
     fn end(&self, result: &Result<(), Status>) {
         match &mut *self.responses.borrow_mut() {
-            Responses::Unbegun(respond) => end_at_once(respond, result),
-            Responses::Begun(body) => {
+            ResponseSender::Unbegun(respond) => end_at_once(respond, result),
+            ResponseSender::Begun(body) => {
                 let mut trailers = HeaderMap::new();
                 Status::write(result, &mut trailers);
                 drop(body.send_trailers(trailers));
@@ -182,7 +182,7 @@ impl CallTransport for Stream<'_> {
     }
 
     fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
-        if let Responses::Begun(body) = &mut *self.responses.borrow_mut() {
+        if let ResponseSender::Begun(body) = &mut *self.responses.borrow_mut() {
             // What is reserved is taken from the window that all streams of the connection share.
             body.reserve_capacity(1);
             while body.capacity() == 0 {
@@ -196,11 +196,11 @@ impl CallTransport for Stream<'_> {
         self.server.stats.sent_bytes.update(|all| all + response.counted());
         let responses = &mut *self.responses.borrow_mut();
         match responses {
-            Responses::Begun(body) => body.send_data(response, false).map_err(cancelled),
-            Responses::Unbegun(respond) => {
+            ResponseSender::Begun(body) => body.send_data(response, false).map_err(cancelled),
+            ResponseSender::Unbegun(respond) => {
                 let mut body = respond.send_response(head(), false).map_err(cancelled)?;
                 let sent = body.send_data(response, false).map_err(cancelled);
-                *responses = Responses::Begun(body);
+                *responses = ResponseSender::Begun(body);
                 sent
             }
         }

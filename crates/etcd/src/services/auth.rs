@@ -110,21 +110,21 @@ pub(super) async fn disable(call: &Call, wire: &dyn CallTransport) -> Result<(),
 }
 
 /// The command that makes a change, or `None` if no change is needed.
-type Plan = Result<Option<OwnedCall>, Status>;
+type AuthCommand = Result<Option<OwnedCall>, Status>;
 
 /// Serves an administrative change that consists of one command.
 async fn change(
     call: &Call,
     wire: &dyn CallTransport,
     record: Record,
-    plan: impl Fn(&Users) -> Plan,
+    plan: impl Fn(&Users) -> AuthCommand,
 ) -> Result<(), Status> {
     call.administer(record, apply(call, plan)).await?;
     done(call, wire)
 }
 
 /// Executes the command that `plan` derives from the current users. Plans again after a conflict.
-async fn apply(call: &Call, plan: impl Fn(&Users) -> Plan) -> Result<(), Status> {
+async fn apply(call: &Call, plan: impl Fn(&Users) -> AuthCommand) -> Result<(), Status> {
     let server = &call.server;
     // Serialize this node's changes, which would otherwise keep conflicting with each other.
     let _turn = server.changes_of_users.lock().await;

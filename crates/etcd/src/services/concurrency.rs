@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::versioned::election::{self, Observer};
-use quorate_api::versioned::lock::{self, HeldLock, LockClaim, Outcome};
+use quorate_api::versioned::lock::{self, AcquireResult, HeldLock, LockClaim};
 use quorate_api::versioned::watch::{WatchRequest, WatchStream};
 use quorate_api::versioned::{
     Changes, Client, DeleteRange, Failure, KeyRange, KeyValue, LeaseGrant, RangeRequest, Refusal,
@@ -63,9 +63,9 @@ async fn acquire(
         lease = LeaseGrant::parse(call.execute(&grant.call()).await?)?.id;
     }
     match lock::acquire(call, LockClaim { name, lease, value, wait: None }).await? {
-        Outcome::Held(held) => Ok((held, lease)),
-        Outcome::Lost => Err(Status::SESSION_EXPIRED),
-        Outcome::TimedOut => Err(Status::DEADLINE),
+        AcquireResult::Held(held) => Ok((held, lease)),
+        AcquireResult::Lost => Err(Status::SESSION_EXPIRED),
+        AcquireResult::TimedOut => Err(Status::DEADLINE),
     }
 }
 

@@ -102,11 +102,11 @@ enum PendingReply {
 }
 
 /// A watcher's ID, the revision up to which the events bring it, and the events.
-type Events = (WatchId, i64, Vec<Arc<versioned::Event>>);
+type EventBatch = (WatchId, i64, Vec<Arc<versioned::Event>>);
 
 impl Watchers<'_> {
     /// Serves requests and notices until there are events.
-    fn poll_events(&mut self, cx: &mut Context<'_>) -> Poll<Result<Events, Status>> {
+    fn poll_events(&mut self, cx: &mut Context<'_>) -> Poll<Result<EventBatch, Status>> {
         loop {
             self.steps += 1;
             if self.steps > TURN_STEPS_MAX {

@@ -22,7 +22,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 const NO_MEMORY: &str = "UNKNOWN the command was run, but this node has insufficient memory for \
                          the reply; request less data at a time";
 
-pub(super) struct Output<'a> {
+pub(super) struct ResponseBuilder<'a> {
     account: &'a Account,
     /// The policy for the current reply, and the policies for the remaining replies.
     overflow_policy: OverflowPolicy,
@@ -38,7 +38,7 @@ pub(super) struct Output<'a> {
     is_refused: bool,
 }
 
-impl<'a> Output<'a> {
+impl<'a> ResponseBuilder<'a> {
     pub(super) fn new(account: &'a Account, policies: Vec<OverflowPolicy>) -> Self {
         let last = br#"{"replies":["#.to_vec();
         Self {

@@ -28,11 +28,11 @@ const ELEMENTS_MAX: usize = 128 * 1024;
 pub(super) struct Commands {
     #[serde(default)]
     pub(super) db: u8,
-    pub(super) commands: List<List<Binary>>,
+    pub(super) commands: BoundedList<BoundedList<Binary>>,
     #[serde(default)]
     pub(super) transaction: bool,
     #[serde(default)]
-    pub(super) watch: List<Watch>,
+    pub(super) watch: BoundedList<Watch>,
     #[serde(default)]
     pub(super) types: Types,
 }
@@ -65,7 +65,7 @@ impl Commands {
                 "a request can contain at most {PIPELINE_COMMANDS_MAX} commands"
             ));
         }
-        for List(words) in &self.commands.0 {
+        for BoundedList(words) in &self.commands.0 {
             let [name, rest @ ..] = &words[..] else {
                 return refused("a command must have a name".to_owned());
             };
@@ -115,30 +115,30 @@ fn refusal(id: Id, first: &[u8]) -> Option<&'static str> {
 }
 
 /// A list within [`ELEMENTS_MAX`].
-pub(super) struct List<T>(pub(super) Vec<T>);
+pub(super) struct BoundedList<T>(pub(super) Vec<T>);
 
-impl<T> Default for List<T> {
+impl<T> Default for BoundedList<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
 /// What counts towards [`ELEMENTS_MAX`].
-trait Element {
+trait ElementCount {
     fn elements(&self) -> usize {
         1
     }
 }
 
-impl Element for Binary {}
-impl Element for Watch {}
-impl<T> Element for List<T> {
+impl ElementCount for Binary {}
+impl ElementCount for Watch {}
+impl<T> ElementCount for BoundedList<T> {
     fn elements(&self) -> usize {
         self.0.len().max(1)
     }
 }
 
-impl<'de, T: Deserialize<'de> + Element> Deserialize<'de> for List<T> {
+impl<'de, T: Deserialize<'de> + ElementCount> Deserialize<'de> for BoundedList<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_seq(ListVisitor(PhantomData))
     }
@@ -146,14 +146,14 @@ impl<'de, T: Deserialize<'de> + Element> Deserialize<'de> for List<T> {
 
 struct ListVisitor<T>(PhantomData<T>);
 
-impl<'de, T: Deserialize<'de> + Element> Visitor<'de> for ListVisitor<T> {
-    type Value = List<T>;
+impl<'de, T: Deserialize<'de> + ElementCount> Visitor<'de> for ListVisitor<T> {
+    type Value = BoundedList<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an array")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<List<T>, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<BoundedList<T>, A::Error> {
         let (mut list, mut elements) = (Vec::new(), 0);
         while let Some(element) = sequence.next_element::<T>()? {
             elements += element.elements();
@@ -162,6 +162,6 @@ impl<'de, T: Deserialize<'de> + Element> Visitor<'de> for ListVisitor<T> {
             }
             list.push(element);
         }
-        Ok(List(list))
+        Ok(BoundedList(list))
     }
 }

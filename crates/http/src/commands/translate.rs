@@ -6,7 +6,7 @@ use quorate_env::tasks::yield_now;
 use serde::Deserialize;
 
 use super::link::{ReadError, RespConnection};
-use super::output::Output;
+use super::output::ResponseBuilder;
 
 /// The largest integer that a JavaScript number represents exactly.
 const EXACT_MAX: u64 = (1 << 53) - 1;
@@ -40,7 +40,7 @@ struct OpenContainer {
 pub(super) async fn reply(
     link: &mut RespConnection,
     types: Types,
-    output: &mut Output<'_>,
+    output: &mut ResponseBuilder<'_>,
 ) -> Result<(), ReadError> {
     let is_exact = types == Types::Exact;
     let mut open = Vec::new();
@@ -107,7 +107,7 @@ async fn string(
     link: &mut RespConnection,
     length: usize,
     skipped: usize,
-    output: &mut Output<'_>,
+    output: &mut ResponseBuilder<'_>,
 ) -> Result<(), ReadError> {
     let reserved = output.reserve(length);
     let mut bytes = Vec::with_capacity(if reserved.is_some() { length } else { 0 });

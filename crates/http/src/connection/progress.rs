@@ -20,7 +20,7 @@ use crate::peer::Peer;
 /// The activity counters of a connection. They are atomic because they are shared with handlers,
 /// which are `Send`. Nothing relies on the order in which the fields change.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct ActivityCounters {
     moved: AtomicU64,
     requests: AtomicU64,
     answering: AtomicBool,
@@ -48,7 +48,7 @@ pub(super) struct ActivitySnapshot {
     pub(super) between_requests: bool,
 }
 
-impl Progress {
+impl ActivityCounters {
     pub(super) fn of(peer: Arc<Peer>) -> Self {
         Self { peer, ..Self::default() }
     }
@@ -117,9 +117,9 @@ impl Progress {
 }
 
 /// A stream whose bytes are counted.
-pub(super) struct WatchedStream {
+pub(super) struct CountingStream {
     stream: Box<dyn Stream>,
-    progress: Arc<Progress>,
+    progress: Arc<ActivityCounters>,
     /// True once the server has shut down its sending side.
     shut: bool,
     discarded: usize,
@@ -128,10 +128,10 @@ pub(super) struct WatchedStream {
     disconnect_check: DisconnectCheck,
 }
 
-impl WatchedStream {
+impl CountingStream {
     pub(super) fn new(
         stream: Box<dyn Stream>,
-        progress: Arc<Progress>,
+        progress: Arc<ActivityCounters>,
         disconnect_check: DisconnectCheck,
     ) -> Self {
         Self { stream, progress, shut: false, discarded: 0, ahead: None, disconnect_check }
@@ -176,7 +176,7 @@ impl WatchedStream {
     }
 }
 
-impl AsyncRead for WatchedStream {
+impl AsyncRead for CountingStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -200,7 +200,7 @@ impl AsyncRead for WatchedStream {
     }
 }
 
-impl AsyncWrite for WatchedStream {
+impl AsyncWrite for CountingStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -251,19 +251,19 @@ impl AsyncWrite for WatchedStream {
 }
 
 /// A request body that records when it is waiting for the client.
-pub(super) struct WatchedBody {
+pub(super) struct MonitoredBody {
     body: Incoming,
-    progress: Arc<Progress>,
+    progress: Arc<ActivityCounters>,
     ended: bool,
 }
 
-impl WatchedBody {
-    pub(super) fn new(body: Incoming, progress: Arc<Progress>) -> Self {
+impl MonitoredBody {
+    pub(super) fn new(body: Incoming, progress: Arc<ActivityCounters>) -> Self {
         Self { body, progress, ended: false }
     }
 }
 
-impl Drop for WatchedBody {
+impl Drop for MonitoredBody {
     fn drop(&mut self) {
         if !self.ended && !self.body.is_end_stream() {
             self.progress.refused_body.store(true, Ordering::Relaxed);
@@ -271,7 +271,7 @@ impl Drop for WatchedBody {
     }
 }
 
-impl Body for WatchedBody {
+impl Body for MonitoredBody {
     type Data = Bytes;
     type Error = hyper::Error;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_env::Clock;
 
-use super::progress::{ActivitySnapshot, Progress};
+use super::progress::{ActivityCounters, ActivitySnapshot};
 
 /// The time limits of a connection; see [`crate::Options`].
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub(crate) struct TimeLimits {
 }
 
 /// Resolves when the connection has timed out. Never resolves if there are no `limits`.
-pub(super) async fn overdue(limits: Option<TimeLimits>, progress: Arc<Progress>) {
+pub(super) async fn overdue(limits: Option<TimeLimits>, progress: Arc<ActivityCounters>) {
     let Some(TimeLimits { clock, head, stuck, unused }) = limits else { return pending().await };
     let most = |sight: ActivitySnapshot| if sight.between_requests { unused } else { stuck };
     let mut before = progress.look();

@@ -14,7 +14,7 @@ use quorate_api::{AdminReply, AdminRequest, OwnedCall, QuorumCheck};
 use serde::{Deserialize, Serialize};
 
 use crate::body::ChargedBody;
-use crate::client::{Client, RequestClient, command};
+use crate::client::{Client, ClientExtractor, command};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -39,7 +39,7 @@ const JOIN: &str = r#"{"addr":"host:port","id":"name"}, where id is optional"#;
 const LEAVE: &str = r#"{"addr":"host:port"}"#;
 
 pub(crate) async fn set(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -62,7 +62,7 @@ fn mset(held: &ChargedBody) -> Result<Option<OwnedCall>, Problem> {
 }
 
 pub(crate) async fn read(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let uri = request.into_parts().0.uri;
@@ -72,7 +72,7 @@ pub(crate) async fn read(
 }
 
 async fn delete(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -90,7 +90,7 @@ struct Join {
 }
 
 async fn join(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -107,7 +107,7 @@ struct Leave {
 }
 
 async fn leave(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -136,16 +136,16 @@ impl<'a> From<&'a MemberStatus> for Node<'a> {
 }
 
 #[derive(Serialize)]
-struct View<'a> {
+struct StatusResponse<'a> {
     me: Node<'a>,
     leader: Node<'a>,
     followers: Vec<Node<'a>>,
 }
 
-async fn status(RequestClient(client): RequestClient) -> Result<Response, Problem> {
+async fn status(ClientExtractor(client): ClientExtractor) -> Result<Response, Problem> {
     let status = client.status().await?;
     let leads = |member: &&MemberStatus| status.leader != 0 && member.node == status.leader;
-    let view = View {
+    let view = StatusResponse {
         me: Node { id: &status.id, address: &status.addr },
         leader: status.members.iter().find(leads).map(Node::from).unwrap_or_default(),
         followers: status.members.iter().filter(|it| !leads(it)).map(Node::from).collect(),
@@ -153,7 +153,10 @@ async fn status(RequestClient(client): RequestClient) -> Result<Response, Proble
     answer::json(&client, &view)
 }
 
-async fn log_entry(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn log_entry(
+    ClientExtractor(client): ClientExtractor,
+    uri: Uri,
+) -> Result<Response, Problem> {
     let index = uri.path().strip_prefix("/xdr/log/").and_then(|index| index.parse().ok());
     let Some(index) = index else {
         return Err(Problem::bad("The log index must be a number, as in /xdr/log/12."));

@@ -13,7 +13,7 @@ use axum::routing::{get, post};
 use serde::{Deserialize, Serialize};
 
 use crate::body::ChargedBody;
-use crate::client::{Client, RequestClient, command};
+use crate::client::{Client, ClientExtractor, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -36,7 +36,10 @@ struct Pair {
     val: String,
 }
 
-async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn set(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
@@ -50,13 +53,13 @@ async fn set(RequestClient(client): RequestClient, request: Request) -> Result<R
     Ok(answer::done())
 }
 
-async fn read(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn read(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::third_segment(&uri)?)?;
     super::get(&client, key, query::loose_consistency(&uri)?, |key, val| Pair { key, val }).await
 }
 
 async fn delete(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -73,7 +76,7 @@ struct Join {
 }
 
 async fn join(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
     body: Body,
 ) -> Result<Response, Problem> {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::body::ChargedBody;
 use crate::charged::OverflowPolicy;
-use crate::client::{Client, RequestClient, command};
+use crate::client::{Client, ClientExtractor, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -34,7 +34,10 @@ struct Value {
     value: String,
 }
 
-async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+async fn set(
+    ClientExtractor(client): ClientExtractor,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let key = path::segment_then_slash(&head.uri, "/keys/")?;
@@ -51,7 +54,7 @@ async fn set(RequestClient(client): RequestClient, request: Request) -> Result<R
     Ok(answer)
 }
 
-async fn read(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
+async fn read(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::segment_then_slash(&uri, "/keys/")?)?;
     super::get(&client, key, query::loose_consistency(&uri)?, |_, value| Value { value }).await
 }
@@ -63,7 +66,7 @@ struct Join {
 }
 
 async fn join(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
     body: Body,
 ) -> Result<Response, Problem> {

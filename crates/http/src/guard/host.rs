@@ -9,14 +9,14 @@ use quorate_env::net::is_named;
 
 use super::authority::Authority;
 use crate::error::{Problem, ProblemKind};
-use crate::options::Certificates;
+use crate::options::CertificateProvider;
 
 /// The names that requests may use for this node.
 pub(super) struct Hosts {
     names: BTreeSet<String>,
     any: bool,
     /// Returns the certificates. Called for each check, because a renewal may change their names.
-    certificates: Option<Certificates>,
+    certificates: Option<CertificateProvider>,
 }
 
 impl std::fmt::Debug for Hosts {
@@ -27,7 +27,7 @@ impl std::fmt::Debug for Hosts {
 
 impl Hosts {
     /// `names` may have ports, which are ignored; `*` allows every name.
-    pub(super) fn new(names: &[String], certificates: Option<Certificates>) -> Self {
+    pub(super) fn new(names: &[String], certificates: Option<CertificateProvider>) -> Self {
         let any = names.iter().any(|name| name == "*");
         let hosts = names.iter().filter_map(|name| Authority::parse(name));
         Self { names: hosts.map(|authority| authority.host).collect(), any, certificates }

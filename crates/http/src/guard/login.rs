@@ -18,7 +18,7 @@ pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
 
 /// Authenticates requests.
 #[derive(Debug)]
-pub(super) struct Login {
+pub(super) struct RequestAuth {
     logins: Authenticator,
     users: Option<watch::Receiver<Arc<Users>>>,
     audit: Audit,
@@ -30,7 +30,7 @@ enum Credentials {
     Bearer(Vec<u8>),
 }
 
-impl Login {
+impl RequestAuth {
     pub(super) fn new(options: &Options) -> Self {
         Self {
             logins: Authenticator::new(options.password.as_deref(), options.is_unlocked),
@@ -77,7 +77,7 @@ impl Login {
         })
     }
 
-    /// Records in the audit log that [`Login::check`] has rejected a request.
+    /// Records in the audit log that [`RequestAuth::check`] has rejected a request.
     pub(super) fn note_failure(&self, headers: &HeaderMap, peer: &Peer) {
         let given = headers.get(header::AUTHORIZATION).map_or(Credentials::Nothing, given);
         let users = self.users();

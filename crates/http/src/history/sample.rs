@@ -13,7 +13,8 @@ use crate::metrics::KEY_DURATION;
 /// The number of samples kept, which covers 15 minutes.
 const SAMPLES_MAX: usize = 15 * 60;
 const _: () = assert!(
-    SAMPLES_MAX * (size_of::<Sample>() + limits::MEMBERS_MAX * size_of::<Member>()) < 1_000_000
+    SAMPLES_MAX * (size_of::<Sample>() + limits::MEMBERS_MAX * size_of::<MemberSample>())
+        < 1_000_000
 );
 
 /// The Redis command families that are excluded from the latency. Otherwise the latency would
@@ -28,7 +29,7 @@ pub(crate) struct Samples(VecDeque<Sample>);
 pub(crate) struct Sample {
     at_ms: u64,
     term: u64,
-    leader: Option<Name>,
+    leader: Option<MemberName>,
     reads: u64,
     writes: u64,
     /// In a sharded cluster, the writes to the groups that this node leads. The sum over all nodes
@@ -51,21 +52,21 @@ pub(crate) struct Sample {
     connections: u64,
     keys: u64,
     /// The other members.
-    members: Box<[Member]>,
+    members: Box<[MemberSample]>,
 }
 
 #[derive(Debug, Serialize)]
-struct Member {
-    id: Name,
+struct MemberSample {
+    id: MemberName,
     lag: Option<u32>,
     round_trip_us: Option<u32>,
 }
 
 /// A member's name, which all samples share.
 #[derive(Clone, Debug)]
-struct Name(Arc<String>);
+struct MemberName(Arc<String>);
 
-impl Serialize for Name {
+impl Serialize for MemberName {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&self.0)
     }
@@ -168,12 +169,12 @@ impl Samples {
         }
     }
 
-    fn members(&self, second: &SampleInterval<'_>) -> Box<[Member]> {
+    fn members(&self, second: &SampleInterval<'_>) -> Box<[MemberSample]> {
         let member = |id: &str| {
             let lags = second.now.numbers_of_all::<u64>("member_lag_entries");
             let lag =
                 lags.filter(|(it, _)| *it == id).map(|(_, lag)| lag).reduce(u64::saturating_add);
-            Member {
+            MemberSample {
                 id: self.name(id),
                 lag: lag.map(|lag| u32::try_from(lag).unwrap_or(u32::MAX)),
                 round_trip_us: quantile_us(&second.durations(&[ROUND_TRIP], |it| it == id), 500),
@@ -184,10 +185,13 @@ impl Samples {
         ids.filter(|id| Some(*id) != own).map(member).collect()
     }
 
-    fn name(&self, id: &str) -> Name {
+    fn name(&self, id: &str) -> MemberName {
         let last = self.0.back().into_iter();
         let mut known = last.flat_map(|it| it.members.iter().map(|it| &it.id).chain(&it.leader));
-        known.find(|name| *name.0 == id).cloned().unwrap_or_else(|| Name(Arc::new(id.to_owned())))
+        known
+            .find(|name| *name.0 == id)
+            .cloned()
+            .unwrap_or_else(|| MemberName(Arc::new(id.to_owned())))
     }
 }
 

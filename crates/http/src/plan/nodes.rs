@@ -16,14 +16,14 @@ use axum::response::Response;
 use quorate_api::traffic::{OBSERVERS_MAX, ObservedAccess, Observer};
 use quorate_api::{CommandId, Status};
 use quorate_cluster::plan::{
-    EncodedTables, Layouts, ObservedTraffic, Recorder, Summary, Visibility, WATCH_MAX,
+    EncodedLayouts, LayoutPair, ObservedTraffic, Recorder, Summary, Visibility, WATCH_MAX,
 };
 use quorate_env::Env;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use crate::client::{Client, LARGE_BYTES, RequestClient};
+use crate::client::{Client, ClientExtractor, LARGE_BYTES};
 use crate::error::{Problem, ProblemKind};
 use crate::server::relay;
 use crate::{answer, json, query, rights};
@@ -37,7 +37,7 @@ const CONCURRENT_MAX: usize = 8;
 
 #[derive(Debug, Deserialize, Serialize)]
 enum Message {
-    Start { id: u64, duration: Duration, is_sharded: bool, tables: EncodedTables },
+    Start { id: u64, duration: Duration, is_sharded: bool, tables: EncodedLayouts },
     Finish { id: u64 },
 }
 
@@ -81,7 +81,7 @@ async fn sleep_while_open<T>(timer: impl Future<Output = ()>, sender: &mut onesh
 
 /// Handles a message from the coordinating node.
 pub(super) async fn serve(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     authorize(&client)?;
@@ -97,7 +97,7 @@ fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
     match *message {
         Message::Start { id, duration, is_sharded, ref tables } => {
             let env = env_of(client)?;
-            let layouts = Layouts::decode(is_sharded, tables)
+            let layouts = LayoutPair::decode(is_sharded, tables)
                 .ok_or_else(|| Problem::bad("The namespaces of the watch are invalid."))?;
             let (mut attached, guard) = oneshot::channel();
             let recorder = layouts.into_recorder(visibility);
@@ -184,7 +184,7 @@ pub(super) fn watch(
     client: &Arc<Client>,
     mut head: Parts,
     status: &Status,
-    layouts: &Layouts,
+    layouts: &LayoutPair,
     duration: Duration,
 ) -> Result<oneshot::Receiver<ObservedTraffic>, Problem> {
     let env = env_of(client)?;

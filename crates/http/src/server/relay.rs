@@ -29,7 +29,7 @@ use tower::ServiceExt as _;
 
 use super::Server;
 use crate::charged;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::session::{self, Session};
@@ -108,7 +108,7 @@ impl Server {
 }
 
 async fn answer(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (mut head, body) = request.into_parts();

@@ -16,7 +16,7 @@ const TICKET_LIFETIME_MS: u64 = 10_000;
 const FORWARDING_KEY: &[u8] = b"quorate forwarded session 1";
 
 /// A request's unverified claim to a session. It has no `Debug`, so that it is never logged.
-pub(crate) enum Proof {
+pub(crate) enum UnverifiedToken {
     /// A request of the page.
     Page { token: Vec<u8>, cookie: Vec<u8> },
     /// The download of a backup, which cannot have a header.
@@ -31,12 +31,12 @@ pub(crate) struct Session {
     pub(crate) caller: Caller,
     /// The expiry time, in Unix milliseconds.
     pub(crate) end_ms: u64,
-    /// The token for [`Proof::Forwarded`].
+    /// The token for [`UnverifiedToken::Forwarded`].
     pub(crate) forwarded: String,
 }
 
 /// Begins and verifies sessions.
-pub(crate) struct Sessions {
+pub(crate) struct SessionManager {
     logins: Authenticator,
     /// [`Options::session_keys`], or else a random key that is drawn on first use.
     keys: OnceLock<Vec<Vec<u8>>>,
@@ -44,7 +44,7 @@ pub(crate) struct Sessions {
     rng: Arc<dyn Rng>,
 }
 
-impl Sessions {
+impl SessionManager {
     /// Returns `None` if `options` have no clock or no source of random numbers.
     pub(crate) fn new(options: &Options) -> Option<Self> {
         let shared = &options.session_keys;
@@ -90,7 +90,7 @@ impl Sessions {
     }
 
     /// Returns the session of a valid `proof`.
-    pub(super) fn verify(&self, users: &Users, proof: &Proof) -> Option<Session> {
+    pub(super) fn verify(&self, users: &Users, proof: &UnverifiedToken) -> Option<Session> {
         let token = self.token(users, proof)?;
         let forwarded = BASE64.encode(token.sign(FORWARDING_KEY));
         Some(Session { caller: token.login.caller, end_ms: token.end_ms, forwarded })
@@ -98,19 +98,23 @@ impl Sessions {
 
     /// Returns a ticket for a backup, if `proof` is a valid request of the page. The ticket is a
     /// deadline for starting the download, followed by a token that expires with the session.
-    pub(crate) fn ticket(&self, users: &Users, proof: &Proof) -> Option<String> {
-        let Proof::Page { cookie, .. } = proof else { return None };
+    pub(crate) fn ticket(&self, users: &Users, proof: &UnverifiedToken) -> Option<String> {
+        let UnverifiedToken::Page { cookie, .. } = proof else { return None };
         let deadline = self.clock.wall_ms().saturating_add(TICKET_LIFETIME_MS).to_be_bytes();
         let signed = self.token(users, proof)?.sign(self.ticket_keys(cookie, deadline).first()?);
         Some(BASE64.encode([&deadline[..], &signed].concat()))
     }
 
-    fn token<'a>(&'a self, users: &'a Users, proof: &Proof) -> Option<Token<'a>> {
+    fn token<'a>(&'a self, users: &'a Users, proof: &UnverifiedToken) -> Option<Token<'a>> {
         let now_ms = self.clock.wall_ms();
         let (keys, signed) = match proof {
-            Proof::Page { token, cookie } => (self.page_keys(cookie), BASE64.decode(token).ok()?),
-            Proof::Forwarded { token } => (vec![FORWARDING_KEY.into()], BASE64.decode(token).ok()?),
-            Proof::Ticket { ticket, cookie } => {
+            UnverifiedToken::Page { token, cookie } => {
+                (self.page_keys(cookie), BASE64.decode(token).ok()?)
+            }
+            UnverifiedToken::Forwarded { token } => {
+                (vec![FORWARDING_KEY.into()], BASE64.decode(token).ok()?)
+            }
+            UnverifiedToken::Ticket { ticket, cookie } => {
                 let ticket = BASE64.decode(ticket).ok()?;
                 let (deadline, signed) = ticket.split_first_chunk()?;
                 if now_ms >= u64::from_be_bytes(*deadline) {
@@ -132,12 +136,17 @@ mod tests {
         let env = quorate_env::real::env();
         let clock = Some(Arc::clone(&env.clock));
         let options = Options { clock, env: Some(env), ..Options::new("") };
-        let [node, other] = [(); 2].map(|()| Sessions::new(&options).unwrap());
+        let [node, other] = [(); 2].map(|()| SessionManager::new(&options).unwrap());
         let users = Users::default();
         let (cookie, token) = node.begin(&users, ("default", ""), 3_600_000).unwrap();
-        let page = |token: &str| Proof::Page { token: token.into(), cookie: cookie.clone().into() };
+        let page = |token: &str| UnverifiedToken::Page {
+            token: token.into(),
+            cookie: cookie.clone().into(),
+        };
         let forwarded = node.verify(&users, &page(&token)).unwrap().forwarded;
         assert!(node.verify(&users, &page(&forwarded)).is_none());
-        assert!(other.verify(&users, &Proof::Forwarded { token: forwarded.into() }).is_some());
+        assert!(
+            other.verify(&users, &UnverifiedToken::Forwarded { token: forwarded.into() }).is_some()
+        );
     }
 }

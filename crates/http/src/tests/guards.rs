@@ -28,7 +28,7 @@ fn addresses_localhost_and_own_names_are_answered() {
 fn the_names_in_the_certificates_of_the_node_are_answered() {
     let names = ["Node1.example", "*.pods.example"].map(str::to_owned).to_vec();
     let own = Certificate { file: "node1.pem".to_owned(), expires_s: 0, names };
-    let certificates: crate::Certificates = Arc::new(move || vec![own.clone()]);
+    let certificates: crate::CertificateProvider = Arc::new(move || vec![own.clone()]);
     for (host, status) in [
         ("node1.example:7400", 200),
         ("a.pods.example", 200),

@@ -26,12 +26,12 @@ const WRONG_BASIC: &str = "Authorization: Basic YW5uOm5v";
 const LIFETIME_MS: u64 = 8 * 60 * 60 * 1000;
 
 /// The state outside the server on which a session depends.
-struct Outside {
+struct FakeEnvironment {
     wall_ms: AtomicU64,
     users: watch::Sender<Arc<Users>>,
 }
 
-impl Clock for Outside {
+impl Clock for FakeEnvironment {
     fn now(&self) -> Mono {
         Mono::default()
     }
@@ -44,21 +44,21 @@ impl Clock for Outside {
 }
 
 /// Each function ends a session of `ann`.
-const ENDINGS: [fn(&Outside); 4] = [
+const ENDINGS: [fn(&FakeEnvironment); 4] = [
     |it| it.wall_ms.store(LIFETIME_MS, Ordering::Relaxed),
     |it| drop(it.users.send_replace(users(&[]))),
     |it| drop(it.users.send_replace(users(&[("ann", "off >pw ~* &* +@all")]))),
     |it| drop(it.users.send_replace(users(&[("ann", "on >new ~* &* +@all")]))),
 ];
 
-fn node_with(keys: &[&str]) -> (Fixture, Arc<Outside>) {
+fn node_with(keys: &[&str]) -> (Fixture, Arc<FakeEnvironment>) {
     let (users, known) = watch::channel(users(&[("ann", "on >pw ~* &* +@all")]));
-    let outside = Arc::new(Outside { wall_ms: AtomicU64::new(0), users });
+    let outside = Arc::new(FakeEnvironment { wall_ms: AtomicU64::new(0), users });
     let options = Options {
         password: Some("secret".to_owned()),
         users: Some(known),
         session_keys: keys.iter().map(|key| key.as_bytes().to_vec()).collect(),
-        clock: Some(Arc::<Outside>::clone(&outside)),
+        clock: Some(Arc::<FakeEnvironment>::clone(&outside)),
         env: Some(quorate_env::real::env()),
         ..Options::new("1.2.3")
     };

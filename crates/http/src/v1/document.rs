@@ -7,7 +7,7 @@ use quorate_api::{CommandId, Consistency, Kind, Reply};
 
 use super::FoundValue;
 use crate::client::Client;
-use crate::condition::{self, Freshness};
+use crate::condition::{self, ReadDecision};
 use crate::error::Problem;
 use crate::keys::KeyMetadata;
 use crate::rights;
@@ -47,7 +47,7 @@ pub(super) async fn read(
         let Some(after) = KeyMetadata::read(client, key, consistency).await? else {
             return Ok(None);
         };
-        if condition::freshness(headers, after.revision)? == Freshness::Failed {
+        if condition::freshness(headers, after.revision)? == ReadDecision::Failed {
             return Err(condition::failed(Some(after.revision)));
         }
     }

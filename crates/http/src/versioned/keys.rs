@@ -13,11 +13,11 @@ use quorate_api::versioned::{
 };
 use serde::Serialize;
 
-use super::shapes::{self, Key, Number};
+use super::shapes::{self, Key, StringInt};
 use super::write;
 use crate::binary::Binary;
-use crate::client::{Client, RequestClient};
-use crate::condition::{self, Condition, Freshness};
+use crate::client::{Client, ClientExtractor};
+use crate::condition::{self, Condition, ReadDecision};
 use crate::error::Problem;
 use crate::query::{self, Parameters};
 use crate::{answer, body, path, v1};
@@ -34,14 +34,14 @@ const LEASE: HeaderName = HeaderName::from_static("quorate-lease");
 
 #[derive(Serialize)]
 struct Page {
-    revision: Number,
+    revision: StringInt,
     count: i64,
     keys: Vec<Key>,
     next: Option<Binary>,
 }
 
 pub(super) async fn list(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
 ) -> Result<Response, Problem> {
     let known =
@@ -67,7 +67,11 @@ pub(super) async fn list(
     let shape = move |reply| {
         let found = RangeRequest::parse(reply)?;
         Ok(Page {
-            revision: Number(if request.revision > 0 { request.revision } else { found.revision }),
+            revision: StringInt(if request.revision > 0 {
+                request.revision
+            } else {
+                found.revision
+            }),
             count: found.count,
             next: found.kvs.last().filter(|_| found.more).map(|kv| Binary(kv.key.clone())),
             keys: shapes::keys(found.kvs, request.keys_only),
@@ -77,7 +81,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn read(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -95,9 +99,9 @@ pub(super) async fn read(
     };
     let tag = kv.mod_revision.unsigned_abs();
     let mut response = match condition::freshness(&head.headers, tag)? {
-        Freshness::Failed => return Err(condition::failed(Some(tag))),
-        Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::value(&head.headers, client.hold(kv.value)),
+        ReadDecision::Failed => return Err(condition::failed(Some(tag))),
+        ReadDecision::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
+        ReadDecision::Send => answer::value(&head.headers, client.hold(kv.value)),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(tag));
@@ -112,7 +116,7 @@ pub(super) async fn read(
 }
 
 pub(super) async fn put(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -134,7 +138,7 @@ pub(super) async fn put(
 }
 
 pub(super) async fn delete(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();

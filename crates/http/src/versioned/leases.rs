@@ -12,10 +12,10 @@ use quorate_api::versioned::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::shapes::Number;
+use super::shapes::StringInt;
 use super::{write, written};
 use crate::binary::Binary;
-use crate::client::RequestClient;
+use crate::client::ClientExtractor;
 use crate::error::Problem;
 use crate::query::{self, Parameters};
 use crate::{answer, json};
@@ -24,20 +24,20 @@ use crate::{answer, json};
 #[serde(deny_unknown_fields)]
 struct Grant {
     ttl: Ttl,
-    id: Option<Number>,
+    id: Option<StringInt>,
 }
 
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "a ttl in seconds, or a string with a unit")]
 enum Ttl {
-    Seconds(Number),
+    Seconds(StringInt),
     WithUnit(String),
 }
 
 impl Ttl {
     fn seconds(self) -> Result<i64, Problem> {
         match self {
-            Self::Seconds(Number(seconds @ 1..)) => Ok(seconds),
+            Self::Seconds(StringInt(seconds @ 1..)) => Ok(seconds),
             Self::Seconds(_) => {
                 Err(Problem::bad("The ttl of a lease must be a positive number of seconds."))
             }
@@ -50,7 +50,7 @@ impl Ttl {
 
 #[derive(Serialize)]
 struct Lease {
-    id: Number,
+    id: StringInt,
     keys: Option<Vec<Binary>>,
     remaining: i64,
     ttl: i64,
@@ -58,7 +58,7 @@ struct Lease {
 
 #[derive(Serialize)]
 struct Leases {
-    leases: Vec<Number>,
+    leases: Vec<StringInt>,
 }
 
 /// The id in `/v1/versioned/leases/<id>`.
@@ -72,11 +72,11 @@ fn id(uri: &Uri) -> Result<i64, Problem> {
 }
 
 fn renewed(lease: &LeaseResponse) -> Response {
-    written(&json!({ "id": Number(lease.id), "ttl": lease.ttl }))
+    written(&json!({ "id": StringInt(lease.id), "ttl": lease.ttl }))
 }
 
 pub(super) async fn grant(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -90,7 +90,7 @@ pub(super) async fn grant(
 }
 
 pub(super) async fn keep_alive(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
 ) -> Result<Response, Problem> {
     query::none(&uri)?;
@@ -104,7 +104,7 @@ pub(super) async fn keep_alive(
 }
 
 pub(super) async fn revoke(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -114,7 +114,7 @@ pub(super) async fn revoke(
 }
 
 pub(super) async fn describe(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
 ) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &["keys", "consistency", "max_staleness"])?;
@@ -126,18 +126,18 @@ pub(super) async fn describe(
             return Err(Refusal::LeaseNotFound.into());
         }
         let keys = request.keys.then(|| Vec::from_iter(lease.keys.into_iter().map(Binary)));
-        Ok(Lease { id: Number(lease.id), keys, remaining: lease.ttl, ttl: lease.granted_ttl })
+        Ok(Lease { id: StringInt(lease.id), keys, remaining: lease.ttl, ttl: lease.granted_ttl })
     };
     answer::json_of(&client, reply, shape).await
 }
 
 pub(super) async fn list(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
 ) -> Result<Response, Problem> {
     let reply = client.versioned_reply(LeaseList.call(), query::consistency(&uri)?, None).await?;
     let shape = |reply| {
-        Ok(Leases { leases: LeaseList::parse(reply)?.leases.into_iter().map(Number).collect() })
+        Ok(Leases { leases: LeaseList::parse(reply)?.leases.into_iter().map(StringInt).collect() })
     };
     answer::json_of(&client, reply, shape).await
 }

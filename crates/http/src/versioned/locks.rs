@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use bytes::Bytes;
-use quorate_api::versioned::lock::{self, LockClaim, Outcome};
+use quorate_api::versioned::lock::{self, AcquireResult, LockClaim};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
 use quorate_api::versioned::{
     self, Changes, DeleteRange, Failure, KeyRange, RangeRequest, Request as _,
@@ -19,10 +19,10 @@ use quorate_env::tasks::Task;
 use serde::Serialize;
 use serde_json::json;
 
-use super::shapes::{Key, Number};
+use super::shapes::{Key, StringInt};
 use super::{open_ended, write, written};
 use crate::binary::Binary;
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::query::{self, Parameters};
 use crate::{answer, body, duration, path};
@@ -30,19 +30,19 @@ use crate::{answer, body, duration, path};
 const PREFIX: &str = "/v1/versioned/locks/";
 
 #[derive(Serialize)]
-struct Lock {
+struct LockStatus {
     holder: Option<Key>,
-    revision: Number,
+    revision: StringInt,
     waiting: i64,
 }
 
 #[derive(Clone)]
-struct Contender {
+struct LockClient {
     client: Arc<Client>,
     env: Env,
 }
 
-impl versioned::Client for Contender {
+impl versioned::Client for LockClient {
     type Watcher = Watcher;
 
     async fn call(&self, call: OwnedCall) -> Answer {
@@ -76,7 +76,7 @@ fn lease(given: &Parameters) -> Result<i64, Problem> {
 }
 
 pub(super) async fn acquire(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -93,18 +93,18 @@ pub(super) async fn acquire(
     held.release_overdraft();
     let (env, _open_ended) = open_ended(&client, &head)?;
     let claim = LockClaim { name, lease, value: held.bytes.clone(), wait };
-    let detail = match lock::acquire(&Contender { client, env }, claim).await? {
-        Outcome::Held(it) => {
-            let (token, revision) = (Number(it.token), Number(it.revision));
+    let detail = match lock::acquire(&LockClient { client, env }, claim).await? {
+        AcquireResult::Held(it) => {
+            let (token, revision) = (StringInt(it.token), StringInt(it.revision));
             return Ok(written(
                 &json!({"key": Binary(it.key), "token": token, "revision": revision}),
             ));
         }
-        Outcome::TimedOut => {
+        AcquireResult::TimedOut => {
             "Timed out waiting for the lock, which another client holds. Retry with a longer \
              ?wait=."
         }
-        Outcome::Lost => {
+        AcquireResult::Lost => {
             "The request was removed from the lock's queue, because its lease expired or was \
              revoked, or its key was deleted. Retry with a valid lease, and renew the lease while \
              you wait."
@@ -114,7 +114,7 @@ pub(super) async fn acquire(
 }
 
 pub(super) async fn release(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -134,7 +134,7 @@ pub(super) async fn release(
 }
 
 pub(super) async fn describe(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     uri: Uri,
 ) -> Result<Response, Problem> {
     let request = lock::holder(&path::rest(&uri, PREFIX)?);
@@ -142,7 +142,7 @@ pub(super) async fn describe(
     let shape = |reply| {
         let mut found = RangeRequest::parse(reply)?;
         let (holder, waiting) = (found.kvs.pop().map(Key::from), (found.count - 1).max(0));
-        Ok(Lock { holder, revision: Number(found.revision), waiting })
+        Ok(LockStatus { holder, revision: StringInt(found.revision), waiting })
     };
     answer::json_of(&client, reply, shape).await
 }

@@ -12,21 +12,21 @@ use crate::error::Problem;
 /// A revision or the id of a lease. It is written as a string, because JavaScript's numbers are
 /// exact only up to 2^53. A request may also give it as an integer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Number(pub(super) i64);
+pub(super) struct StringInt(pub(super) i64);
 
-impl Serialize for Number {
+impl Serialize for StringInt {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0)
     }
 }
 
-impl<'de> Deserialize<'de> for Number {
+impl<'de> Deserialize<'de> for StringInt {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(Self::default())
     }
 }
 
-impl Visitor<'_> for Number {
+impl Visitor<'_> for StringInt {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -53,10 +53,10 @@ pub(super) struct Key {
     key: Binary,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Binary>,
-    create_revision: Number,
-    mod_revision: Number,
+    create_revision: StringInt,
+    mod_revision: StringInt,
     version: i64,
-    lease: Option<Number>,
+    lease: Option<StringInt>,
 }
 
 impl From<KeyValue> for Key {
@@ -64,10 +64,10 @@ impl From<KeyValue> for Key {
         Self {
             key: Binary(kv.key),
             value: Some(Binary(kv.value)),
-            create_revision: Number(kv.create_revision),
-            mod_revision: Number(kv.mod_revision),
+            create_revision: StringInt(kv.create_revision),
+            mod_revision: StringInt(kv.mod_revision),
             version: kv.version,
-            lease: (kv.lease != 0).then_some(Number(kv.lease)),
+            lease: (kv.lease != 0).then_some(StringInt(kv.lease)),
         }
     }
 }

@@ -10,12 +10,12 @@ use quorate_api::versioned::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::shapes::{self, Key, Number};
+use super::shapes::{self, Key, StringInt};
 use super::{write, written};
 use crate::binary::Binary;
 use crate::body::ChargedBody;
 use crate::charged::OverflowPolicy;
-use crate::client::RequestClient;
+use crate::client::ClientExtractor;
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, query};
 
@@ -42,10 +42,10 @@ struct Condition {
     prefix: Option<Binary>,
     op: Option<String>,
     value: Option<Binary>,
-    version: Option<Number>,
-    create_revision: Option<Number>,
-    mod_revision: Option<Number>,
-    lease: Option<Number>,
+    version: Option<StringInt>,
+    create_revision: Option<StringInt>,
+    mod_revision: Option<StringInt>,
+    lease: Option<StringInt>,
 }
 
 #[derive(Deserialize)]
@@ -56,14 +56,14 @@ enum Operation {
         range_end: Option<Binary>,
         prefix: Option<Binary>,
         limit: Option<u32>,
-        revision: Option<Number>,
+        revision: Option<StringInt>,
         #[serde(default)]
         keys_only: bool,
     },
     Put {
         key: Binary,
         value: Binary,
-        lease: Option<Number>,
+        lease: Option<StringInt>,
         #[serde(default)]
         previous: bool,
     },
@@ -139,10 +139,10 @@ impl Operation {
 }
 
 #[derive(Serialize)]
-struct Outcome {
+struct TxnResult {
     /// The revision of the transaction. Omitted for a nested transaction.
     #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<Number>,
+    revision: Option<StringInt>,
     succeeded: bool,
     results: Vec<OpResult>,
 }
@@ -153,10 +153,10 @@ enum OpResult {
     Get { count: i64, keys: Vec<Key>, more: bool },
     Put { previous: Option<Key> },
     Delete { deleted: i64, previous: Vec<Key> },
-    Txn(Outcome),
+    Txn(TxnResult),
 }
 
-impl Outcome {
+impl TxnResult {
     fn of(txn: &Txn, response: TxnResponse) -> Option<Self> {
         let ops = if response.succeeded { &txn.success } else { &txn.failure };
         let result = |pair| match pair {
@@ -173,7 +173,7 @@ impl Outcome {
             _ => None,
         };
         let results = ops.iter().zip(response.responses).map(result).collect::<Option<_>>()?;
-        let revision = (response.revision > 0).then_some(Number(response.revision));
+        let revision = (response.revision > 0).then_some(StringInt(response.revision));
         Some(Self { revision, succeeded: response.succeeded, results })
     }
 }
@@ -194,7 +194,7 @@ fn containers(json: &[u8]) -> usize {
 }
 
 pub(super) async fn run(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -211,7 +211,7 @@ pub(super) async fn run(
     let (is_read_only, idempotency) = (txn.is_read_only(), idempotency::of(&head.headers)?);
     let reply = client.versioned_reply(call, Consistency::Linearizable, idempotency).await?;
     let shape =
-        move |reply| Outcome::of(&txn, Txn::parse(reply)?).ok_or_else(Problem::unexpected_reply);
+        move |reply| TxnResult::of(&txn, Txn::parse(reply)?).ok_or_else(Problem::unexpected_reply);
     let overflow_policy = if is_read_only { OverflowPolicy::Refuse } else { OverflowPolicy::Send };
     answer::json_of_any(&client, reply, overflow_policy, shape).await.map_err(|problem| {
         if is_read_only || problem.kind() != ProblemKind::TooLarge {
@@ -226,11 +226,11 @@ pub(super) async fn run(
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Compaction {
-    revision: Number,
+    revision: StringInt,
 }
 
 pub(super) async fn compact(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -239,7 +239,7 @@ pub(super) async fn compact(
     let Compaction { revision } =
         json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
     let done = write(&client, &head, &Compact { revision: revision.0 }).await?;
-    Ok(written(&json!({ "revision": Number(done.revision) })))
+    Ok(written(&json!({ "revision": StringInt(done.revision) })))
 }
 
 #[cfg(test)]

@@ -24,11 +24,11 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::open_ended;
-use super::shapes::{self, Key, Number};
+use super::shapes::{self, Key, StringInt};
 use crate::answer;
 use crate::binary::Binary;
 use crate::charged::{self, OverflowPolicy};
-use crate::client::{Client, RequestClient};
+use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::events::{COMMENT, LAST_EVENT_ID, RETRY};
 use crate::query::Parameters;
@@ -74,7 +74,7 @@ fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
 }
 
 pub(super) async fn watch(
-    RequestClient(client): RequestClient,
+    ClientExtractor(client): ClientExtractor,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -99,7 +99,7 @@ pub(super) async fn watch(
     Arc::clone(&env.tasks).spawn(Box::pin(async move {
         first(sender.closed(), relay(&client, &env, watcher, opening, &sender)).await;
     }));
-    let body = open_ended.during(Body::new(Chunks(chunks)));
+    let body = open_ended.during(Body::new(EventBody(chunks)));
     let mut response = answer::content("text/event-stream", body);
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
@@ -137,7 +137,7 @@ async fn relay(
                 client.work(weight, encode).await.map_err(|_| ended(TOO_LARGE))
             }
             Some(Notice::Compacted { compact_revision, .. }) => {
-                Err(event("compacted", None, &json!({ "revision": Number(compact_revision) })))
+                Err(event("compacted", None, &json!({ "revision": StringInt(compact_revision) })))
             }
             Some(Notice::Cancelled { reason, .. }) => Err(ended(&reason)),
             Some(Notice::NoLeader) => Err(ended(NO_LEADER)),
@@ -151,8 +151,8 @@ async fn relay(
 }
 
 #[derive(Serialize)]
-struct Revision {
-    revision: Number,
+struct RevisionEvents {
+    revision: StringInt,
     events: Vec<Change>,
 }
 
@@ -190,14 +190,14 @@ fn write_changes(out: &mut impl Write, events: &[Arc<Event>]) -> io::Result<()> 
             out,
             "change",
             Some(revision),
-            &Revision { revision: Number(revision), events },
+            &RevisionEvents { revision: StringInt(revision), events },
         )?;
     }
     Ok(())
 }
 
 fn progress(revision: i64) -> Vec<u8> {
-    event("progress", Some(revision), &json!({ "revision": Number(revision) }))
+    event("progress", Some(revision), &json!({ "revision": StringInt(revision) }))
 }
 
 fn event(name: &str, id: Option<i64>, data: &impl Serialize) -> Vec<u8> {
@@ -221,9 +221,9 @@ fn write_event(
     out.write_all(b"\n\n")
 }
 
-struct Chunks(mpsc::Receiver<Bytes>);
+struct EventBody(mpsc::Receiver<Bytes>);
 
-impl HttpBody for Chunks {
+impl HttpBody for EventBody {
     type Data = Bytes;
     type Error = Infallible;
 

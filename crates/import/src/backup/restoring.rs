@@ -8,20 +8,20 @@ use std::sync::Arc;
 
 use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{Connection, encoded, put_command};
-use quorate_rdb::{CommandBuilder, Key, Kind, Piece, PieceSize};
+use quorate_rdb::{CommandBuilder, KeyMeta, Kind, PieceSize, ValuePiece};
 use quorate_resp::Value;
 
-use super::Mode;
+use super::RestoreMode;
 use crate::blocks::{ARGS_TARGET, BYTES_TARGET};
 use crate::board::OUTAGE_MAX;
 use crate::chains::{Checkpoint, Checkpoints};
-use crate::clock::Clock;
+use crate::clock::ClusterClock;
 use crate::job::random_step;
 use crate::record::ProgressRecord;
 use crate::routes::{Route, Routes};
 use crate::sink::{NextPieceFn, Sink};
-use crate::survey::Findings;
-use crate::target::{self, END, Target};
+use crate::survey::ProblemList;
+use crate::target::{self, END, TargetClient};
 
 /// The source name that a restore stores in the cluster's import record.
 const SOURCE: &str = "a backup";
@@ -49,7 +49,7 @@ impl Commands {
     /// Adds the command that writes a piece of `key`, with `option` appended.
     fn put_piece(
         &mut self,
-        (key, piece): (&Key, &Piece),
+        (key, piece): (&KeyMeta, &ValuePiece),
         rebuild: &mut CommandBuilder<'_>,
         option: Option<&[u8]>,
     ) -> Outcome<()> {
@@ -76,7 +76,7 @@ fn fits([args, bytes]: [usize; 2], more: &Commands) -> bool {
 ///
 /// # Errors
 /// The cluster has an unfinished import from another source, which may still be resumed.
-pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
+pub(super) fn earlier_run(target: &mut TargetClient) -> Outcome<Option<u64>> {
     let status = target.status()?;
     match status.record {
         Some(record) if record.source == SOURCE => Ok(Some(record.run)),
@@ -91,7 +91,7 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
 
 /// Fails if the user's ACL key patterns exclude the temporary keys. Such a user could write some
 /// keys but never end the import, which would then block imports from other sources.
-pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
+pub(super) fn check_rights(target: &mut TargetClient) -> Outcome<()> {
     let name = Route::default().temporary_name(0, 0);
     target.retry(|connection| match connection.call(&[b"EXISTS", name.as_slice()])? {
         Value::Error(why) if why.starts_with("NOPERM") => Err(StepError::Failed(format!(
@@ -146,8 +146,8 @@ struct QueuedKey {
 }
 
 pub(super) struct RestoreSink {
-    target: Target,
-    pub(super) clock: Clock,
+    target: TargetClient,
+    pub(super) clock: ClusterClock,
     replaces: bool,
     routes: Arc<Routes>,
     checkpoints: Checkpoints,
@@ -159,13 +159,13 @@ pub(super) struct RestoreSink {
     waiting_size: [usize; 2],
     pub(super) restored: u64,
     /// The keys that were skipped because they already existed in the cluster.
-    pub(super) left: Findings,
+    pub(super) left: ProblemList,
     /// Keys whose deadline has passed while they were written.
     pub(super) expired: u64,
 }
 
 impl RestoreSink {
-    pub(super) fn begin(mut target: Target, mode: Mode) -> Outcome<Self> {
+    pub(super) fn begin(mut target: TargetClient, mode: RestoreMode) -> Outcome<Self> {
         let routes = target.routes();
         if let Some(run) = earlier_run(&mut target)? {
             target.retry(|connection| end(connection, run))?;
@@ -182,16 +182,16 @@ impl RestoreSink {
         Ok(Self {
             checkpoints: Checkpoints::of(&mut target, root, false)?,
             // Order matters: the steps above have given the log a current timestamp.
-            clock: Clock::of(&mut target)?,
+            clock: ClusterClock::of(&mut target)?,
             target,
-            replaces: mode == Mode::Merge,
+            replaces: mode == RestoreMode::Merge,
             routes,
             run,
             db: 0,
             waiting: Vec::new(),
             waiting_size: [0, 0],
             restored: 0,
-            left: Findings::default(),
+            left: ProblemList::default(),
             expired: 0,
         })
     }
@@ -230,7 +230,7 @@ impl RestoreSink {
         &mut self,
         route: &Route,
         commands: &Commands,
-        growing: Option<&Key>,
+        growing: Option<&KeyMeta>,
     ) -> Outcome<Vec<Value>> {
         let (db, temporary) = (self.db.to_string(), route.temporary_name(self.run, self.db));
         let Checkpoint { step, record } = self.checkpoints.at(route);
@@ -318,12 +318,12 @@ impl RestoreSink {
     }
 
     /// Returns the temporary name under which `key` is built.
-    fn temporary(&self, key: &Key) -> Vec<u8> {
+    fn temporary(&self, key: &KeyMeta) -> Vec<u8> {
         self.routes.of_key(key.db, &key.name).temporary_name(self.run, key.db)
     }
 
     /// Adds commands that rename the temporary key to `key`. Returns the index of the rename.
-    fn put_rename(&self, commands: &mut Commands, key: &Key) -> usize {
+    fn put_rename(&self, commands: &mut Commands, key: &KeyMeta) -> usize {
         let (rename, deciding) =
             (if self.replaces { "RENAME" } else { "RENAMENX" }, commands.count);
         let temporary = self.temporary(key);
@@ -332,7 +332,7 @@ impl RestoreSink {
         deciding
     }
 
-    fn small(&mut self, key: &Key, pieces: &[Piece]) -> Outcome<()> {
+    fn small(&mut self, key: &KeyMeta, pieces: &[ValuePiece]) -> Outcome<()> {
         // Only SET has an NX option. Other types are protected by RENAMENX.
         let is_renamed = !self.replaces && key.kind != Kind::String;
         let option = (!self.replaces && !is_renamed).then_some(b"NX".as_slice());
@@ -352,7 +352,7 @@ impl RestoreSink {
         Ok(())
     }
 
-    fn large(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+    fn large(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         if self.wanted(&[&key.name])? == [false] {
             return Ok(());
         }
@@ -385,7 +385,7 @@ impl RestoreSink {
 }
 
 impl Sink for RestoreSink {
-    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &KeyMeta, pieces: NextPieceFn<'_>) -> Outcome<()> {
         if key.db != self.db {
             self.flush()?;
             self.db = key.db;

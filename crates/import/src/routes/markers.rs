@@ -28,7 +28,7 @@ static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
 
 /// The import's own keys for one route and database.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Marker {
+pub(super) struct MarkerKeys {
     /// Every key that begins with these bytes is in the route's namespace.
     stem: Vec<u8>,
     /// The hash tags for the route's first and last slot. With both, a block is refused once a
@@ -36,7 +36,7 @@ pub(super) struct Marker {
     tags: [String; 2],
 }
 
-impl Marker {
+impl MarkerKeys {
     /// Returns `None` if `namespace` can have no key with one of `slots` in the database `db`.
     pub(super) fn find(
         table: &Namespaces,

@@ -7,7 +7,7 @@ use std::path::Path;
 use quorate_api::acl::DEFAULT_USER;
 use quorate_client::halt::Outcome;
 use quorate_client::shown;
-use quorate_rdb::Quoted;
+use quorate_rdb::QuotedName;
 
 use super::RulesByUser;
 use crate::commands::is;
@@ -89,7 +89,7 @@ fn parse_any(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<RulesB
             [first, name, rules @ ..] if is(first, "user") => {
                 let earlier = users.insert(name.clone(), rules.to_vec());
                 if earlier.is_some() {
-                    return Err(wrong(&format!("the user {} is defined twice", Quoted(name))));
+                    return Err(wrong(&format!("the user {} is defined twice", QuotedName(name))));
                 }
             }
             [first, ..] if kind == Kind::Acl || is(first, "user") => {

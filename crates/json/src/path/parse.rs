@@ -6,7 +6,7 @@ use crate::encoder::Encoder;
 use crate::error::Error;
 use crate::limits::{FILTER_DEPTH_MAX, PATH_BYTES_MAX, PATH_STEPS_MAX};
 use crate::number::Number;
-use crate::scanner::{Language, Scanner};
+use crate::scanner::{InputSyntax, Scanner};
 
 /// Order matters: `<=` and `>=` must be tried before their prefixes.
 const OPERATORS: [(&str, Operator); 6] = [
@@ -23,7 +23,7 @@ pub(super) fn parse(text: &[u8], dialect: Dialect) -> Result<Vec<Step>, Error> {
     if text == b"." {
         return Ok(steps);
     }
-    let scanner = Scanner::new(text, Language::Path);
+    let scanner = Scanner::new(text, InputSyntax::Path);
     let mut parser = Parser { scanner, step_count: 0, filter_depth: 0 };
     if dialect == Dialect::JsonPath {
         parser.scanner.require("$", "'$'")?;

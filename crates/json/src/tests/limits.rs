@@ -7,7 +7,7 @@ use crate::limits::{
     NUMBER_BYTES_MAX, PATH_BYTES_MAX, PATH_STEPS_MAX, TEXT_BYTES_MAX, WORK_MAX,
 };
 use crate::write::Change;
-use crate::{Budget, Document, Error, Excerpt, PrintOptions, format, parse, print, validate};
+use crate::{Budget, Document, Error, InputExcerpt, PrintOptions, format, parse, print, validate};
 
 fn nested(levels: usize) -> String {
     format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels))
@@ -171,7 +171,7 @@ fn appending_does_not_visit_existing_elements() {
 
 #[test]
 fn quoted_input_is_truncated_and_has_no_line_breaks() {
-    let quote = |input: &str| Excerpt::new(input.as_bytes()).to_string();
+    let quote = |input: &str| InputExcerpt::new(input.as_bytes()).to_string();
     let longest = "x".repeat(EXCERPT_BYTES_MAX);
     assert_eq!(quote(&longest), longest);
     assert_eq!(quote(&format!("{longest}y")), format!("{longest}..."));

@@ -1,18 +1,18 @@
 //! Implements the writes to arrays. Negative indexes count from the end of an array.
 
-use super::edit::{Argument, Edit};
-use super::target::{Outcome, Target};
+use super::edit::{Edit, NewValue};
+use super::target::{CommandResult, Target};
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::path::clamp_index;
-use crate::value::{PerMatch, Value};
+use crate::value::{MatchResults, Value};
 
 /// `JSON.ARRAPPEND`: appends `values` to each matching array and returns its new length.
 pub fn array_append(
     target: Target<'_>,
     values: &[Value<'_>],
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<usize>>, Error> {
+) -> Result<CommandResult<MatchResults<usize>>, Error> {
     insert(target, None, values, budget)
 }
 
@@ -23,7 +23,7 @@ pub fn array_insert(
     index: i64,
     values: &[Value<'_>],
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<usize>>, Error> {
+) -> Result<CommandResult<MatchResults<usize>>, Error> {
     insert(target, Some(index), values, budget)
 }
 
@@ -32,11 +32,11 @@ fn insert(
     index: Option<i64>,
     values: &[Value<'_>],
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<usize>>, Error> {
+) -> Result<CommandResult<MatchResults<usize>>, Error> {
     budget.charge_visits(values.len())?;
     let mut arguments = Vec::with_capacity(values.len());
     for &value in values {
-        arguments.push(Argument::new(value, budget)?);
+        arguments.push(NewValue::new(value, budget)?);
     }
     target.edit_each(budget, &|value, _| {
         let length = value.as_array()?.len();
@@ -55,7 +55,7 @@ pub fn array_pop<'a>(
     target: Target<'a>,
     index: i64,
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<Option<Value<'a>>>>, Error> {
+) -> Result<CommandResult<MatchResults<Option<Value<'a>>>>, Error> {
     target.edit_each(budget, &|value, budget| {
         let mut elements = value.as_array()?;
         let Some(last) = elements.len().checked_sub(1) else { return Ok((None, None)) };
@@ -79,7 +79,7 @@ pub fn array_trim(
     target: Target<'_>,
     range: TrimRange,
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<usize>>, Error> {
+) -> Result<CommandResult<MatchResults<usize>>, Error> {
     target.edit_each(budget, &|value, _| {
         let length = value.as_array()?.len();
         let start = clamp_index(range.start, length);

@@ -13,27 +13,27 @@ use crate::value::Value;
 pub(super) enum Edit<'a> {
     /// Removes the value from its parent.
     Remove,
-    Replace(&'a Argument<'a>),
+    Replace(&'a NewValue<'a>),
     Merge(Value<'a>, MemberOrder),
     SetBoolean(bool),
     SetNumber(Number),
     /// Replaces the value with the concatenation of two strings.
     Concatenate(&'a [u8], &'a [u8]),
     /// Appends a name and a value to an object.
-    AddMember(&'a [u8], &'a Argument<'a>),
+    AddMember(&'a [u8], &'a NewValue<'a>),
     /// Replaces a range of a container's children with zero or more elements.
-    Splice(Range<usize>, &'a [Argument<'a>]),
+    Splice(Range<usize>, &'a [NewValue<'a>]),
     /// Removes the children outside a range.
     Keep(Range<usize>),
 }
 
 /// A value to insert. Its depth is computed once, regardless of the number of matches.
-pub(super) struct Argument<'a> {
+pub(super) struct NewValue<'a> {
     pub(super) value: Value<'a>,
     pub(super) depth: usize,
 }
 
-impl<'a> Argument<'a> {
+impl<'a> NewValue<'a> {
     pub(super) fn new(value: Value<'a>, budget: &mut Budget) -> Result<Self, Error> {
         Ok(Self { value, depth: depth(value, budget)? })
     }

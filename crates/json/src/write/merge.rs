@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::edit::{Argument, Edit};
+use super::edit::{Edit, NewValue};
 use super::rewrite::Rewriter;
 use crate::encoder::Container;
 use crate::error::Error;
@@ -52,7 +52,7 @@ impl Rewriter<'_> {
         if let Some(index) = patches.iter().rposition(|patch| patch.kind() != Kind::Object) {
             let later = patches.split_off(index + 1);
             if later.is_empty() {
-                let replacement = Argument::new(patches.remove(index), self.budget)?;
+                let replacement = NewValue::new(patches.remove(index), self.budget)?;
                 return self.argument(&replacement);
             }
             original = None;

@@ -1,6 +1,6 @@
 //! Copies a document while applying edits. Values without edits are copied without decoding.
 
-use super::edit::{Argument, Edit, Edits};
+use super::edit::{Edit, Edits, NewValue};
 use crate::budget::Budget;
 use crate::encoder::Encoder;
 use crate::error::Error;
@@ -53,7 +53,7 @@ impl Rewriter<'_> {
         }
     }
 
-    pub(super) fn argument(&mut self, argument: &Argument<'_>) -> Result<(), Error> {
+    pub(super) fn argument(&mut self, argument: &NewValue<'_>) -> Result<(), Error> {
         self.budget.charge_visits(1)?;
         self.encoder.check_depth(argument.depth)?;
         self.encoder.raw(argument.value.as_bytes())

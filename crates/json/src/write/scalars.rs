@@ -1,14 +1,17 @@
 //! Implements the writes to booleans, numbers and strings.
 
 use super::edit::Edit;
-use super::target::{Outcome, Target};
+use super::target::{CommandResult, Target};
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::number::Number;
-use crate::value::{Content, PerMatch, Value};
+use crate::value::{Content, MatchResults, Value};
 
 /// `JSON.TOGGLE`: negates each matching boolean and returns its new value.
-pub fn toggle(target: Target<'_>, budget: &mut Budget) -> Result<Outcome<PerMatch<bool>>, Error> {
+pub fn toggle(
+    target: Target<'_>,
+    budget: &mut Budget,
+) -> Result<CommandResult<MatchResults<bool>>, Error> {
     target.edit_each(budget, &|value, _| match value.content() {
         Content::Boolean(old) => Ok((Some(Edit::SetBoolean(!old)), !old)),
         _ => Err(value.kind().into()),
@@ -20,7 +23,7 @@ pub fn increment(
     target: Target<'_>,
     operand: Value<'_>,
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<Number>>, Error> {
+) -> Result<CommandResult<MatchResults<Number>>, Error> {
     calculate(target, &Number::checked_add, operand, budget)
 }
 
@@ -29,7 +32,7 @@ pub fn multiply(
     target: Target<'_>,
     operand: Value<'_>,
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<Number>>, Error> {
+) -> Result<CommandResult<MatchResults<Number>>, Error> {
     calculate(target, &Number::checked_mul, operand, budget)
 }
 
@@ -41,7 +44,7 @@ pub fn power(
     operand: Value<'_>,
     pow: fn(f64, f64) -> f64,
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<Number>>, Error> {
+) -> Result<CommandResult<MatchResults<Number>>, Error> {
     calculate(target, &|base, exponent| base.checked_pow(exponent, pow), operand, budget)
 }
 
@@ -50,7 +53,7 @@ fn calculate(
     operation: &dyn Fn(Number, Number) -> Option<Number>,
     operand: Value<'_>,
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<Number>>, Error> {
+) -> Result<CommandResult<MatchResults<Number>>, Error> {
     target.edit_each(budget, &|value, _| {
         // Order matters: Redis rejects the operand only if the path matches a number.
         let old = value.as_number()?;
@@ -65,7 +68,7 @@ pub fn string_append(
     target: Target<'_>,
     suffix: Value<'_>,
     budget: &mut Budget,
-) -> Result<Outcome<PerMatch<usize>>, Error> {
+) -> Result<CommandResult<MatchResults<usize>>, Error> {
     target.edit_each(budget, &|value, _| {
         let prefix = value.as_string()?;
         let suffix = suffix.as_string().map_err(|_| Error::NotString)?;

@@ -5,7 +5,7 @@ use super::rewrite::rewrite;
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::path::Path;
-use crate::value::{Document, Kind, PerMatch, Value};
+use crate::value::{Document, Kind, MatchResults, Value};
 
 /// The values that a write modifies, and the size limit for the result.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ pub enum Change {
 /// The effect of a write, together with the data for its reply.
 #[derive(Debug)]
 #[must_use]
-pub struct Outcome<T> {
+pub struct CommandResult<T> {
     /// The effect on the key.
     pub change: Change,
     /// A count, or one result per match.
@@ -42,27 +42,27 @@ pub struct Outcome<T> {
 }
 
 /// The reason why a match has no result.
-pub(super) enum Rejection {
+pub(super) enum MatchError {
     /// The write skips this match and continues.
     WrongType(Kind),
     /// The whole write fails.
     Failed(Error),
 }
 
-impl From<Kind> for Rejection {
+impl From<Kind> for MatchError {
     fn from(kind: Kind) -> Self {
         Self::WrongType(kind)
     }
 }
 
-impl From<Error> for Rejection {
+impl From<Error> for MatchError {
     fn from(error: Error) -> Self {
         Self::Failed(error)
     }
 }
 
 /// The edit and the result for one match.
-type Plan<'a, T> = Result<(Option<Edit<'a>>, T), Rejection>;
+type MatchEdit<'a, T> = Result<(Option<Edit<'a>>, T), MatchError>;
 
 impl<'a> Target<'a> {
     /// Returns the matches, and charges for sorting them and their edits.
@@ -76,8 +76,8 @@ impl<'a> Target<'a> {
     pub(super) fn edit_each<'e, T>(
         self,
         budget: &mut Budget,
-        plan: &dyn Fn(Value<'a>, &mut Budget) -> Plan<'e, T>,
-    ) -> Result<Outcome<PerMatch<T>>, Error> {
+        plan: &dyn Fn(Value<'a>, &mut Budget) -> MatchEdit<'e, T>,
+    ) -> Result<CommandResult<MatchResults<T>>, Error> {
         let mut edits = Vec::new();
         let mut results = Vec::new();
         for value in self.select(budget)? {
@@ -88,11 +88,11 @@ impl<'a> Target<'a> {
                     }
                     results.push(Ok(result));
                 }
-                Err(Rejection::WrongType(kind)) => results.push(Err(kind)),
-                Err(Rejection::Failed(error)) => return Err(error),
+                Err(MatchError::WrongType(kind)) => results.push(Err(kind)),
+                Err(MatchError::Failed(error)) => return Err(error),
             }
         }
-        Ok(Outcome { change: self.apply(edits, budget)?, result: results })
+        Ok(CommandResult { change: self.apply(edits, budget)?, result: results })
     }
 
     /// Applies the same edit to all `values`.

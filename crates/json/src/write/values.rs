@@ -1,8 +1,8 @@
 //! Implements the writes that apply to values of several types: set, merge, delete and clear.
 
-use super::edit::{Argument, Edit};
+use super::edit::{Edit, NewValue};
 use super::merge::MemberOrder;
-use super::target::{Change, Outcome, Target};
+use super::target::{Change, CommandResult, Target};
 use crate::budget::Budget;
 use crate::encoder::Encoder;
 use crate::error::Error;
@@ -62,7 +62,7 @@ pub fn set(
         (_, []) => add_member(target, value, budget),
         _ if target.path.is_root() => store(value, target.bytes_max, budget),
         _ => {
-            let argument = Argument::new(value, budget)?;
+            let argument = NewValue::new(value, budget)?;
             target.edit_all(&matches, &Edit::Replace(&argument), budget)
         }
     }
@@ -91,7 +91,7 @@ fn add_member(target: Target<'_>, value: Value<'_>, budget: &mut Budget) -> Resu
     let name = target.path.last_name().ok_or(Error::IndexOutOfRange)?;
     match target.path.parent(target.root, budget)? {
         Some(parent) if parent.kind() == Kind::Object => {
-            let argument = Argument::new(value, budget)?;
+            let argument = NewValue::new(value, budget)?;
             target.edit_all(&[parent], &Edit::AddMember(name, &argument), budget)
         }
         _ => Ok(Change::None),
@@ -99,15 +99,15 @@ fn add_member(target: Target<'_>, value: Value<'_>, budget: &mut Budget) -> Resu
 }
 
 /// `JSON.DEL`: removes all matches, and counts the matches that are not inside another match.
-pub fn delete(target: Target<'_>, budget: &mut Budget) -> Result<Outcome<usize>, Error> {
+pub fn delete(target: Target<'_>, budget: &mut Budget) -> Result<CommandResult<usize>, Error> {
     let matches = outermost(target.select(budget)?);
     let change = target.edit_all(&matches, &Edit::Remove, budget)?;
-    Ok(Outcome { change, result: matches.len() })
+    Ok(CommandResult { change, result: matches.len() })
 }
 
 /// `JSON.CLEAR`: empties containers and sets numbers to zero. Counts the values that changed and
 /// are not inside another match.
-pub fn clear(target: Target<'_>, budget: &mut Budget) -> Result<Outcome<usize>, Error> {
+pub fn clear(target: Target<'_>, budget: &mut Budget) -> Result<CommandResult<usize>, Error> {
     let mut edits = Vec::new();
     for value in outermost(target.select(budget)?) {
         let edit = match value.content() {
@@ -121,7 +121,7 @@ pub fn clear(target: Target<'_>, budget: &mut Budget) -> Result<Outcome<usize>, 
         edits.push((value.span().start, edit));
     }
     let result = edits.len();
-    Ok(Outcome { change: target.apply(edits, budget)?, result })
+    Ok(CommandResult { change: target.apply(edits, budget)?, result })
 }
 
 /// Removes duplicate matches and matches that are inside another match.

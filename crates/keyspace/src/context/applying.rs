@@ -6,12 +6,12 @@ use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
 use quorate_engine::EngineError;
 
-use crate::context::expiry::Now;
+use crate::context::expiry::CommandTime;
 use crate::context::stop::EarlyExit;
-use crate::layout::copies::CopyArena;
-use crate::layout::record::{Encoding, Head, Record, RecordSummary};
+use crate::layout::copies::ReplyArena;
+use crate::layout::record::{Encoding, Record, RecordHeader, RecordSummary};
 use crate::store::chance;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 use crate::store::{ElementCleanup, KeyLocation, Store};
 
 /// The context of a write command.
@@ -20,7 +20,7 @@ pub(crate) struct WriteContext<'a> {
     /// The store that the command reads and modifies.
     pub(crate) store: &'a mut Store,
     /// The buffer into which small parts of the reply are copied.
-    pub(crate) copies: &'a CopyArena,
+    pub(crate) copies: &'a ReplyArena,
     /// The database the command runs in.
     pub(crate) db: u8,
     /// The command's revision, given to every record it writes.
@@ -35,7 +35,7 @@ pub(crate) struct WriteContext<'a> {
 
 /// The lifetime of a string that is being set.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Lifetime {
+pub(crate) enum StringExpiry {
     Endless,
     /// The string keeps the expiry of the value that it replaces.
     Kept,
@@ -50,8 +50,8 @@ impl WriteContext<'_> {
     }
 
     #[inline]
-    pub(crate) fn now(&self) -> Now {
-        Now { log_ms: self.now_ms, offset: self.store.system.databases.get().clock_offset }
+    pub(crate) fn now(&self) -> CommandTime {
+        CommandTime { log_ms: self.now_ms, offset: self.store.system.databases.get().clock_offset }
     }
 
     /// The time against which deadlines are checked: a deadline at or before it has expired. It is
@@ -88,7 +88,7 @@ impl WriteContext<'_> {
         place: &KeyLocation<'_>,
         kind: Kind,
         take: impl FnOnce(&Record<'_>) -> Result<T, EngineError>,
-    ) -> Result<Option<(RecordSummary, Head, T)>, EarlyExit> {
+    ) -> Result<Option<(RecordSummary, RecordHeader, T)>, EarlyExit> {
         let Some(record) = self.store.record(place)? else { return Ok(None) };
         let brief = *record.brief();
         if brief.expired_at(self.expiry_clock()) {
@@ -165,7 +165,7 @@ impl WriteContext<'_> {
         old: Record<'static>,
         expire_ms: Option<u64>,
     ) -> Result<(), EngineError> {
-        let head = Head { expire_ms, revision: self.revision, ..*old.head() };
+        let head = RecordHeader { expire_ms, revision: self.revision, ..*old.head() };
         if RecordSummary::of_whole(head).expired_at(self.expiry_clock()) {
             return self.remove(place, old.brief());
         }
@@ -174,7 +174,10 @@ impl WriteContext<'_> {
         } else {
             self.store.write(place, Some(old.brief()), old.with_head(head))?;
         }
-        self.notify(place, if expire_ms.is_some() { Event::EXPIRE } else { Event::PERSIST });
+        self.notify(
+            place,
+            if expire_ms.is_some() { KeyspaceEvent::EXPIRE } else { KeyspaceEvent::PERSIST },
+        );
         Ok(())
     }
 
@@ -185,22 +188,22 @@ impl WriteContext<'_> {
         &mut self,
         place: &KeyLocation<'_>,
         old: Option<&RecordSummary>,
-        expiry: Lifetime,
+        expiry: StringExpiry,
         value: &[u8],
     ) -> Result<(), EngineError> {
         let expire_ms = match expiry {
-            Lifetime::Endless => None,
-            Lifetime::Kept => old.and_then(RecordSummary::expire_ms),
-            Lifetime::Until(expire_ms) => Some(expire_ms),
+            StringExpiry::Endless => None,
+            StringExpiry::Kept => old.and_then(RecordSummary::expire_ms),
+            StringExpiry::Until(expire_ms) => Some(expire_ms),
         };
         if !self.store.tells_any() || expire_ms.is_some_and(|time| time <= self.expiry_clock()) {
             return self.write_string(place, old, expire_ms, value);
         }
         let replaced = self.replaced(place, old, Kind::String)?;
         self.write_string(place, old, expire_ms, value)?;
-        self.notify_replacing(place, replaced, Event::string("set"));
-        if let Lifetime::Until(_) = expiry {
-            self.notify(place, Event::EXPIRE);
+        self.notify_replacing(place, replaced, KeyspaceEvent::string("set"));
+        if let StringExpiry::Until(_) = expiry {
+            self.notify(place, KeyspaceEvent::EXPIRE);
         }
         Ok(())
     }
@@ -221,7 +224,7 @@ impl WriteContext<'_> {
         &mut self,
         place: &KeyLocation<'_>,
         old: Option<&RecordSummary>,
-        head: Head,
+        head: RecordHeader,
         value: &[u8],
     ) -> Result<(), EngineError> {
         if RecordSummary::of_whole(head).expired_at(self.expiry_clock()) {
@@ -232,8 +235,8 @@ impl WriteContext<'_> {
     }
 
     /// Returns the record header for a string that this command writes.
-    pub(crate) fn string_head(&self, encoding: Encoding, expire_ms: Option<u64>) -> Head {
-        Head { encoding, expire_ms, ..Head::new(Kind::String, self.revision) }
+    pub(crate) fn string_head(&self, encoding: Encoding, expire_ms: Option<u64>) -> RecordHeader {
+        RecordHeader { encoding, expire_ms, ..RecordHeader::new(Kind::String, self.revision) }
     }
 
     /// Removes `old` from `place`, with the event `del`.
@@ -242,7 +245,7 @@ impl WriteContext<'_> {
         place: &KeyLocation<'_>,
         old: &RecordSummary,
     ) -> Result<(), EngineError> {
-        self.notify(place, Event::DEL);
+        self.notify(place, KeyspaceEvent::DEL);
         self.store.remove(place, old, ElementCleanup::Drop, self.revision)
     }
 

@@ -8,14 +8,14 @@ pub struct BlockedOn {
     /// The command's timeout.
     pub patience: BlockTimeout,
     /// What must arrive at one of the command's keys.
-    pub kind: AwaitedKind,
+    pub kind: AwaitedType,
     /// The maximum number of elements that the command consumes.
     pub most: u64,
 }
 
 /// The kind of element that a command waits for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AwaitedKind {
+pub enum AwaitedType {
     /// Elements of a list.
     Elements,
     /// Members of a sorted set.

@@ -21,9 +21,9 @@ use quorate_engine::engine::{OwnedRecord, Step, Visitor};
 use quorate_engine::{DeferReason, EngineError, FoundValue, Reader};
 use quorate_search::Interrupt;
 
-use crate::layout::copies::{CopyArena, ELEMENT_BYTES};
-use crate::layout::list_reply::ListForm;
-use crate::store::meter::{Meter, records_in, records_to_skip};
+use crate::layout::copies::{ELEMENT_BYTES, ReplyArena};
+use crate::layout::list_reply::ListFormat;
+use crate::store::meter::{WorkMeter, records_in, records_to_skip};
 
 /// The number of records that every read may visit, even if earlier reads have used up the budget.
 const FREE: usize = 64;
@@ -48,7 +48,7 @@ pub fn reply_too_large() -> Reply {
 
 /// The number of records that a sequence of reads may visit.
 #[derive(Debug)]
-pub struct Budget {
+pub struct ReadBudget {
     /// The maximum number of records that a single read may visit.
     each: usize,
     /// The records left for all remaining reads together.
@@ -60,10 +60,10 @@ pub struct Budget {
     counts_all: bool,
     cancelled: Option<Arc<AtomicBool>>,
     interrupt: Option<Interrupt>,
-    list_form: Cell<ListForm>,
+    list_form: Cell<ListFormat>,
 }
 
-impl Budget {
+impl ReadBudget {
     fn new(each: usize, all: usize) -> Self {
         Self {
             each,
@@ -72,7 +72,7 @@ impl Budget {
             counts_all: true,
             cancelled: None,
             interrupt: None,
-            list_form: Cell::new(ListForm::Ordinary),
+            list_form: Cell::new(ListFormat::Ordinary),
         }
     }
 
@@ -142,14 +142,14 @@ impl Budget {
 
     /// Runs `read`, whose reads between entries return their lists in `form`. The reads of one
     /// budget come from different sessions, so each of them sets its own form.
-    pub fn with_form<T>(&self, form: ListForm, read: impl FnOnce() -> T) -> T {
+    pub fn with_form<T>(&self, form: ListFormat, read: impl FnOnce() -> T) -> T {
         let before = self.list_form.replace(form);
         let result = read();
         self.list_form.set(before);
         result
     }
 
-    pub(crate) fn list_form(&self) -> ListForm {
+    pub(crate) fn list_form(&self) -> ListFormat {
         self.list_form.get()
     }
 
@@ -170,12 +170,12 @@ impl Budget {
 /// A reader that charges one read to its budget, and ends the read when the budget is used up.
 pub(crate) struct BudgetedReader<'a> {
     reader: &'a dyn Reader,
-    budget: &'a Budget,
-    meter: &'a Meter,
+    budget: &'a ReadBudget,
+    meter: &'a WorkMeter,
     /// The number of records that this read may still visit.
     left: Cell<usize>,
     /// Counts the elements of the reply, from `elements_before` on.
-    copies: &'a CopyArena,
+    copies: &'a ReplyArena,
     elements_before: usize,
     /// True if every visited record becomes part of the reply.
     keeps_all: Cell<bool>,
@@ -186,9 +186,9 @@ impl<'a> BudgetedReader<'a> {
     /// Creates the reader for the next read, whose reply is built with `copies`.
     pub(crate) fn new(
         reader: &'a dyn Reader,
-        budget: &'a Budget,
-        meter: &'a Meter,
-        copies: &'a CopyArena,
+        budget: &'a ReadBudget,
+        meter: &'a WorkMeter,
+        copies: &'a ReplyArena,
     ) -> Self {
         let left = Cell::new(budget.left.get().max(FREE).min(budget.each));
         let (elements_before, (keeps_all, is_too_large)) =
@@ -221,7 +221,7 @@ impl<'a> BudgetedReader<'a> {
         self.spend_bytes(1, bytes)
     }
 
-    /// Counts `bytes` that are about to be put into the reply without [`CopyArena::reply`].
+    /// Counts `bytes` that are about to be put into the reply without [`ReplyArena::reply`].
     pub(crate) fn keep(&self, bytes: usize) -> Result<(), EngineError> {
         if !self.budget.counts_all {
             return Ok(());
@@ -379,10 +379,14 @@ mod tests {
     use quorate_api::{OwnedArgs, command};
 
     use super::*;
-    use crate::keyspace::{Keyspace, Read};
+    use crate::keyspace::{Keyspace, ReadOutcome};
     use crate::testing::TestKeyspace;
 
-    fn read(keyspace: &Keyspace, budget: &Budget, words: &[&str]) -> Result<Read, EngineError> {
+    fn read(
+        keyspace: &Keyspace,
+        budget: &ReadBudget,
+        words: &[&str],
+    ) -> Result<ReadOutcome, EngineError> {
         let args = OwnedArgs::new(words);
         let spec = command::lookup(args.as_args().at(0)).unwrap();
         keyspace.read(budget, keyspace.timestamp_ms(), 0, spec, args.as_args())
@@ -396,7 +400,7 @@ mod tests {
             play.run(&format!("SET {name} v"));
         }
         let keyspace = &play.keyspace;
-        let budget = Budget::new;
+        let budget = ReadBudget::new;
         let many: Vec<&str> =
             std::iter::once("MGET").chain(names.iter().map(String::as_str)).collect();
         for words in [&["KEYS", "*"][..], &["SCAN", "0", "COUNT", "300"], &many] {
@@ -427,7 +431,7 @@ mod tests {
         for command in [&["KEYS"][..], &["SCAN", "0", "MATCH"], &["SSCAN", "s", "0", "MATCH"]] {
             for (pattern, is_quick) in [("*b", true), (&long, false)] {
                 let words = [command, &[pattern]].concat();
-                let answer = read(&play.keyspace, &Budget::of_a_turn(), &words);
+                let answer = read(&play.keyspace, &ReadBudget::of_a_turn(), &words);
                 assert_eq!(answer.is_ok(), is_quick, "{command:?}");
             }
         }
@@ -445,12 +449,12 @@ mod tests {
         }
         let is_refused = |line: &str, bytes| {
             let words: Vec<_> = line.split(' ').collect();
-            match read(&play.keyspace, &Budget::of_memory(bytes), &words) {
-                Ok(Read::Reply(Reply::Error(error))) => {
+            match read(&play.keyspace, &ReadBudget::of_memory(bytes), &words) {
+                Ok(ReadOutcome::Reply(Reply::Error(error))) => {
                     assert_eq!(error.code, ErrorCode::Oom, "{line}");
                     true
                 }
-                Ok(Read::Reply(_)) => false,
+                Ok(ReadOutcome::Reply(_)) => false,
                 other => panic!("{line}: {other:?}"),
             }
         };
@@ -477,7 +481,7 @@ mod tests {
         }
         let keyspace = &play.keyspace;
         for (records, answers) in [(40, true), (30, false)] {
-            let budget = Budget::new(records, 1000);
+            let budget = ReadBudget::new(records, 1000);
             assert_eq!(read(keyspace, &budget, &["KEYS", "*"]).is_ok(), answers);
         }
     }

@@ -12,16 +12,16 @@ use quorate_api::{Args, CommandId as Id, KeyEvents, Kind, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::applying::WriteContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::record::RecordSummary;
 use crate::layout::system_space;
 use crate::store::KeyLocation;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 
 #[cfg(test)]
 mod tests;
 
-impl Event {
+impl KeyspaceEvent {
     /// The event of a command that stores a result under a key. It is the same whether the result
     /// is written at once or staged.
     fn of_result(id: Id) -> Option<Self> {
@@ -53,11 +53,11 @@ pub(crate) enum OldValue {
 }
 
 impl OldValue {
-    fn events(self) -> &'static [Event] {
+    fn events(self) -> &'static [KeyspaceEvent] {
         match self {
             Self::Nothing => &[],
-            Self::Value => &[Event::OVERWRITTEN],
-            Self::OtherType => &[Event::OVERWRITTEN, Event::TYPE_CHANGED],
+            Self::Value => &[KeyspaceEvent::OVERWRITTEN],
+            Self::OtherType => &[KeyspaceEvent::OVERWRITTEN, KeyspaceEvent::TYPE_CHANGED],
         }
     }
 }
@@ -66,7 +66,7 @@ impl WriteContext<'_> {
     /// Emits the keyspace event `event`. Call this after the write, because the `new` event must
     /// come first.
     #[inline]
-    pub(crate) fn notify(&mut self, place: &KeyLocation<'_>, event: Event) {
+    pub(crate) fn notify(&mut self, place: &KeyLocation<'_>, event: KeyspaceEvent) {
         self.store.notify(place.db, place.key, event);
     }
 
@@ -93,7 +93,7 @@ impl WriteContext<'_> {
         &mut self,
         place: &KeyLocation<'_>,
         replaced: OldValue,
-        event: Event,
+        event: KeyspaceEvent,
     ) {
         // For RENAME, COPY and RESTORE, Redis deletes the old key and adds a new one.
         if event.0 == Class::Generic {
@@ -109,7 +109,7 @@ impl WriteContext<'_> {
     /// As `notify_replacing`, with the event of the command `id`, which has stored its result at
     /// `place`.
     pub(crate) fn notify_result(&mut self, place: &KeyLocation<'_>, replaced: OldValue, id: Id) {
-        if let Some(event) = Event::of_result(id) {
+        if let Some(event) = KeyspaceEvent::of_result(id) {
             self.notify_replacing(place, replaced, event);
         }
     }
@@ -118,7 +118,7 @@ impl WriteContext<'_> {
     /// emitted that event.
     pub(crate) fn notify_recreated(&mut self, place: &KeyLocation<'_>, replaced: OldValue) {
         if replaced != OldValue::Nothing {
-            self.notify(place, Event::NEW);
+            self.notify(place, KeyspaceEvent::NEW);
         }
     }
 
@@ -129,7 +129,7 @@ impl WriteContext<'_> {
 }
 
 /// KEY.EVENTS classes: selects the classes of keyspace events to publish.
-pub(crate) fn choose(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn choose(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     // Refuse classes that are newer than the cluster format. Older members refuse them, and all
     // members must reach the same state.
     let events = KeyEvents::parse(args.at(1)).filter(|it| it.format() <= on.store.format().max(2));

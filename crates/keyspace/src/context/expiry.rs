@@ -9,12 +9,12 @@ use crate::layout::clock_offset::ClockOffset;
 
 /// The time of a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Now {
+pub(crate) struct CommandTime {
     pub(crate) log_ms: u64,
     pub(crate) offset: ClockOffset,
 }
 
-impl Now {
+impl CommandTime {
     /// The wall clock, in Unix milliseconds.
     #[inline]
     pub(crate) fn wall_ms(self) -> u64 {
@@ -51,7 +51,7 @@ pub(crate) enum TimeBase {
 
 /// A time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Time<'a> {
+pub(crate) struct TimeArg<'a> {
     /// The text from the client.
     pub(crate) text: &'a [u8],
     pub(crate) unit: Unit,
@@ -59,7 +59,7 @@ pub(crate) struct Time<'a> {
     pub(crate) origin: TimeBase,
 }
 
-impl<'a> Time<'a> {
+impl<'a> TimeArg<'a> {
     /// Returns the time argument `text` that follows the option `word`, if the option is EX, PX,
     /// EXAT or PXAT.
     pub(crate) fn of_option(word: &[u8], text: &'a [u8]) -> Option<Self> {
@@ -75,17 +75,17 @@ impl<'a> Time<'a> {
     }
 
     /// The deadline for SET and similar commands, which refuse 0 and negative times.
-    pub(crate) fn positive(&self, now: Now, name: &str) -> Result<u64, EarlyExit> {
+    pub(crate) fn positive(&self, now: CommandTime, name: &str) -> Result<u64, EarlyExit> {
         let number = number::parse_or_error(self.text)?;
         self.deadline(number, now).filter(|_| number > 0).ok_or_else(|| invalid(name))
     }
 
     /// The deadline for EXPIRE and similar commands, which may be in the past.
-    pub(crate) fn any(&self, now: Now, name: &str) -> Result<u64, EarlyExit> {
+    pub(crate) fn any(&self, now: CommandTime, name: &str) -> Result<u64, EarlyExit> {
         self.deadline(number::parse_or_error(self.text)?, now).ok_or_else(|| invalid(name))
     }
 
-    fn deadline(&self, number: i64, now: Now) -> Option<u64> {
+    fn deadline(&self, number: i64, now: CommandTime) -> Option<u64> {
         let ms = match self.unit {
             Unit::Seconds => number.checked_mul(1000)?,
             Unit::Milliseconds => number,
@@ -106,9 +106,9 @@ pub(crate) fn rounded_seconds(ms: i64) -> i64 {
 
 /// The conditions of EXPIRE, as a set of bits.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Conditions(u8);
+pub(crate) struct ExpireFlags(u8);
 
-impl Conditions {
+impl ExpireFlags {
     /// Only if the key has no expiry.
     const NX: u8 = 1;
     /// Only if the key has an expiry.
@@ -160,13 +160,13 @@ impl Conditions {
 mod tests {
     use super::*;
 
-    const NOW: Now = Now {
+    const NOW: CommandTime = CommandTime {
         log_ms: 1_700_000_000_000,
         offset: ClockOffset { log_ms: 0, wall_ms: 0, hold_ms: 0 },
     };
 
-    fn time(text: &str, unit: Unit, origin: TimeBase) -> Time<'_> {
-        Time { text: text.as_bytes(), unit, origin }
+    fn time(text: &str, unit: Unit, origin: TimeBase) -> TimeArg<'_> {
+        TimeArg { text: text.as_bytes(), unit, origin }
     }
 
     #[test]

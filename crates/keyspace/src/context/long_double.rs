@@ -159,10 +159,10 @@ impl LongDouble {
         Self::round(large.negative, value, large.exponent - 63, inexact)
     }
 
-    fn parts(self) -> Option<Parts> {
+    fn parts(self) -> Option<FloatParts> {
         match self {
             Self::Finite { negative, mantissa, exponent } => {
-                Some(Parts { negative, mantissa, exponent })
+                Some(FloatParts { negative, mantissa, exponent })
             }
             Self::Infinite => None,
         }
@@ -173,7 +173,7 @@ impl LongDouble {
     pub(crate) fn to_double(self) -> f64 {
         /// Powers of two up to this one, and their inverses, are normal doubles.
         const STEP: i64 = 1000;
-        let Some(Parts { negative, mantissa, exponent }) = self.parts() else {
+        let Some(FloatParts { negative, mantissa, exponent }) = self.parts() else {
             return f64::INFINITY;
         };
         let power = |power: i64| f64::from_bits(u64::try_from(1023 + power).unwrap_or(0) << 52);
@@ -190,7 +190,7 @@ impl LongDouble {
 
     /// As C's `%.17Lf`, but without zeros at the end and without `-0`.
     pub(crate) fn to_decimal(self) -> Cow<'static, str> {
-        let Some(Parts { negative, mantissa, exponent }) = self.parts() else {
+        let Some(FloatParts { negative, mantissa, exponent }) = self.parts() else {
             return "inf".into();
         };
         let mut text = if let Ok(shift) = u64::try_from(exponent) {
@@ -212,13 +212,13 @@ impl LongDouble {
 
 /// The parts of a finite number.
 #[derive(Clone, Copy)]
-struct Parts {
+struct FloatParts {
     negative: bool,
     mantissa: u64,
     exponent: i64,
 }
 
-impl Parts {
+impl FloatParts {
     /// Orders by magnitude; zero comes first.
     fn rank(self) -> (bool, i64, u64) {
         (self.mantissa != 0, self.exponent, self.mantissa)

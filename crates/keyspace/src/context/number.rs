@@ -48,12 +48,12 @@ pub(crate) fn parse_u64(bytes: &[u8]) -> Option<u64> {
 
 /// An integer in decimal, without an allocation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Decimal {
+pub(crate) struct IntegerText {
     bytes: [u8; DECIMAL_BYTES_MAX],
     start: usize,
 }
 
-impl Decimal {
+impl IntegerText {
     /// `number` in decimal.
     pub(crate) fn new(number: i64) -> Self {
         let Self { mut bytes, mut start } = Self::unsigned(number.unsigned_abs());
@@ -97,9 +97,9 @@ mod tests {
         for number in numbers {
             let text = number.to_string();
             assert_eq!(parse(text.as_bytes()), Some(number));
-            assert_eq!(Decimal::new(number).as_bytes(), text.as_bytes());
+            assert_eq!(IntegerText::new(number).as_bytes(), text.as_bytes());
         }
-        assert_eq!(Decimal::unsigned(u64::MAX).as_bytes(), b"18446744073709551615");
+        assert_eq!(IntegerText::unsigned(u64::MAX).as_bytes(), b"18446744073709551615");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::ops::{ControlFlow, Range};
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::glob::Pattern;
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
@@ -12,11 +12,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::budget::BudgetedReader;
 use crate::context::counts::CountCache;
-use crate::context::expiry::{Now, TimeBase};
-use crate::context::stop::{EarlyExit, Outcome, settle};
-use crate::layout::copies::CopyArena;
+use crate::context::expiry::{CommandTime, TimeBase};
+use crate::context::stop::{CommandResult, EarlyExit, settle};
+use crate::layout::copies::ReplyArena;
 use crate::layout::database::{Database, Databases};
-use crate::layout::list_reply::{ListForm, ListReply};
+use crate::layout::list_reply::{ListFormat, ListReplyBuilder};
 use crate::layout::record::Record;
 use crate::layout::{space, system_space};
 use crate::store::hint;
@@ -29,9 +29,9 @@ pub(crate) struct ReadContext<'a> {
     /// The same reader as `reader`, with access to its budget.
     pub(crate) budgeted: &'a BudgetedReader<'a>,
     /// Copies of small values for the reply.
-    pub(crate) copies: &'a CopyArena,
+    pub(crate) copies: &'a ReplyArena,
     /// How the reply may contain many elements.
-    pub(crate) list_form: ListForm,
+    pub(crate) list_form: ListFormat,
     /// The logical databases.
     pub(crate) databases: &'a Databases,
     /// The database the command runs in.
@@ -81,8 +81,8 @@ impl<'a> ReadContext<'a> {
     }
 
     /// Starts a reply with many elements.
-    pub(crate) fn list_reply(&self, shape: Shape) -> ListReply<'a> {
-        ListReply::new(self.copies, self.list_form, shape)
+    pub(crate) fn list_reply(&self, shape: ReplyShape) -> ListReplyBuilder<'a> {
+        ListReplyBuilder::new(self.copies, self.list_form, shape)
     }
 
     /// True when `name` matches `pattern`. The work counts towards the read's budget.
@@ -92,7 +92,7 @@ impl<'a> ReadContext<'a> {
     }
 
     /// Converts the handler's outcome, including an early return, into the command's reply.
-    pub(crate) fn settle(&self, outcome: Outcome) -> Result<Reply, EngineError> {
+    pub(crate) fn settle(&self, outcome: CommandResult) -> Result<Reply, EngineError> {
         self.budgeted.refusal().map_or_else(|| settle(outcome), Ok)
     }
 
@@ -211,8 +211,8 @@ impl<'a> ReadContext<'a> {
         has_passed
     }
 
-    pub(crate) fn now(&self) -> Now {
-        Now { log_ms: self.now_ms, offset: self.databases.clock_offset }
+    pub(crate) fn now(&self) -> CommandTime {
+        CommandTime { log_ms: self.now_ms, offset: self.databases.clock_offset }
     }
 
     /// Returns the milliseconds from `origin` to a deadline of the key with `revision`, on the wall

@@ -14,7 +14,7 @@ pub(crate) enum EarlyExit {
 }
 
 /// The result of a command's implementation.
-pub(crate) type Outcome = Result<Reply, EarlyExit>;
+pub(crate) type CommandResult = Result<Reply, EarlyExit>;
 
 impl From<Reply> for EarlyExit {
     fn from(reply: Reply) -> Self {
@@ -29,7 +29,7 @@ impl From<EngineError> for EarlyExit {
 }
 
 /// Converts a handler's outcome, including an early return, into the command's reply.
-pub(crate) fn settle(outcome: Outcome) -> Result<Reply, EngineError> {
+pub(crate) fn settle(outcome: CommandResult) -> Result<Reply, EngineError> {
     match outcome {
         Ok(reply) | Err(EarlyExit::Answer(reply)) => Ok(reply),
         Err(EarlyExit::Engine(error)) => Err(error),

@@ -6,8 +6,8 @@ use quorate_api::{Args, CommandId, Reply};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::store::changes::{Change, Flush};
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::store::changes::{Change, FlushEvent};
 
 /// DBSIZE: as in Redis, expired keys count until they are removed.
 pub(crate) fn dbsize(on: &ReadContext<'_>) -> Reply {
@@ -16,7 +16,7 @@ pub(crate) fn dbsize(on: &ReadContext<'_>) -> Reply {
 
 /// FLUSHDB [ASYNC | SYNC], FLUSHALL [ASYNC | SYNC]: both are O(1), and the records are removed
 /// later.
-pub(crate) fn flush(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn flush(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> CommandResult {
     let known =
         |word: &[u8]| word.eq_ignore_ascii_case(b"ASYNC") || word.eq_ignore_ascii_case(b"SYNC");
     if args.len() > 2 || !args.get(1).is_none_or(known) {
@@ -35,11 +35,11 @@ fn note(on: &mut WriteContext<'_>, command: CommandId, dbs: impl IntoIterator<It
     let rows = on.store.system.databases.get();
     let all = dbs.into_iter().map(|db| (db, rows.row(db).keys));
     let databases = all.filter(|(_, keys)| *keys > 0 || command != CommandId::Flushall).collect();
-    on.store.changes.flushes.push(Flush { command, databases });
+    on.store.changes.flushes.push(FlushEvent { command, databases });
 }
 
 /// SWAPDB index1 index2.
-pub(crate) fn swap(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn swap(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let first = integer(args.at(1)).ok_or_else(|| Reply::err("invalid first DB index"))?;
     let second = integer(args.at(2)).ok_or_else(|| Reply::err("invalid second DB index"))?;
     let (first, second) = (in_range(first)?, in_range(second)?);

@@ -4,11 +4,11 @@
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use crate::context::applying::{Lifetime, WriteContext};
+use crate::context::applying::{StringExpiry, WriteContext};
 use crate::context::expiry::{TimeBase, invalid};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::{Record, RecordSummary};
 use crate::store::KeyLocation;
 
@@ -72,7 +72,7 @@ fn done(done: bool, revision: u64) -> Reply {
 }
 
 /// KV.GET key: value, revision, and expiry in Unix milliseconds or nil.
-pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::Nil) };
     let date = |ms| Reply::Int(on.report(ms, record.revision(), TimeBase::Epoch));
     let expire_ms = record.expire_ms().map_or(Reply::Nil, date);
@@ -80,14 +80,14 @@ pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// KV.PUT key value condition ttl-ms.
-pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let condition = Condition::parse(args.at(3))?;
     let ttl_ms = number::parse_u64(args.at(4)).ok_or_else(|| invalid(on.name))?;
     let lifetime = match ttl_ms {
-        0 => Lifetime::Endless,
+        0 => StringExpiry::Endless,
         ttl_ms => {
             let deadline = on.now().deadline(ttl_ms, TimeBase::Timestamp);
-            Lifetime::Until(deadline.ok_or_else(|| invalid(on.name))?)
+            StringExpiry::Until(deadline.ok_or_else(|| invalid(on.name))?)
         }
     };
     WriteContext::check_length(args.at(2).len())?;
@@ -104,7 +104,7 @@ pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// KV.DELETE key condition: returns 1 and this command's revision. If the condition was not met,
 /// returns 0 and the key's revision, which is 0 for a missing key.
-pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let condition = Condition::parse(args.at(2))?;
     let place = on.place(args.at(1));
     let Some((old, revision)) = find(on, &place, condition)? else { return Ok(done(false, 0)) };
@@ -116,7 +116,7 @@ pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// REVISIONS key [key ...]: each key's revision or 0, and last the revision of the state read.
-pub(crate) fn revisions(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn revisions(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let mut replies = Vec::with_capacity(args.len());
     for key in args.iter_from(1) {
         replies.push(int(on.peek(key)?.as_ref().map_or(0, Record::revision)));

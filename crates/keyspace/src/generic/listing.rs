@@ -13,8 +13,8 @@ use quorate_engine::{EngineError, FoundValue};
 
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
-use crate::layout::record::{Head, Record};
+use crate::context::stop::CommandResult;
+use crate::layout::record::{Record, RecordHeader};
 use crate::layout::space;
 use crate::types::data_type;
 
@@ -30,11 +30,11 @@ const NAME_BYTES_MAX: usize = 1024 * 1024;
 /// KV.LIST prefix separator pattern type limit \[after\]: returns the keys, the prefixes, and the
 /// `after` of the next page or nil. Each key comes as its name, type, revision, expiry or nil, and
 /// size. The type `*` matches all types.
-pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let limit = usize::try_from(number::parse_or_error(args.at(5))?).ok();
     let limit = limit.filter(|limit| *limit > 0 && args.len() <= 7).ok_or_else(Reply::syntax)?;
     let (prefix, pattern) = (args.at(1), args.at(3));
-    let mut page = Page {
+    let mut page = PageBuilder {
         on,
         prefix,
         separator: args.at(2),
@@ -55,12 +55,12 @@ pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// KV.DESCRIBE key: returns the key in the format of KV.LIST, or nil.
-pub(crate) fn describe(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn describe(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let name = args.at(1);
-    on.peek(name)?.map_or(Ok(Reply::Nil), |record| Key::of(name, &record).reply(on))
+    on.peek(name)?.map_or(Ok(Reply::Nil), |record| KeyInfo::of(name, &record).reply(on))
 }
 
-struct Page<'a> {
+struct PageBuilder<'a> {
     on: &'a ReadContext<'a>,
     prefix: &'a [u8],
     separator: &'a [u8],
@@ -71,7 +71,7 @@ struct Page<'a> {
     space: usize,
     name_bytes: usize,
     records: usize,
-    keys: Vec<Key>,
+    keys: Vec<KeyInfo>,
     prefixes: Vec<Reply>,
     /// The last key that was examined, or the prefix into which it was rolled up.
     last: Vec<u8>,
@@ -79,13 +79,13 @@ struct Page<'a> {
 }
 
 /// Why a scan of the records stops early.
-enum Interruption {
+enum StopReason {
     Full,
-    /// The listing must continue after all keys that begin with [`Page::last`].
+    /// The listing must continue after all keys that begin with [`PageBuilder::last`].
     RolledUp,
 }
 
-impl Page<'_> {
+impl PageBuilder<'_> {
     /// Fills the page with keys that begin with both the prefix and `literal`. Returns true if keys
     /// remain for another page.
     fn fill(&mut self, literal: &[u8], after: Option<&[u8]>) -> Result<bool, EngineError> {
@@ -116,8 +116,8 @@ impl Page<'_> {
             })?;
             match ended? {
                 None => break,
-                Some(Interruption::Full) => return Ok(true),
-                Some(Interruption::RolledUp) => {
+                Some(StopReason::Full) => return Ok(true),
+                Some(StopReason::RolledUp) => {
                     from = space::meta(on.row().physical, &self.last).end();
                 }
             }
@@ -129,10 +129,10 @@ impl Page<'_> {
         &mut self,
         meta: &[u8],
         value: &FoundValue<'_>,
-    ) -> Result<Option<Interruption>, EngineError> {
+    ) -> Result<Option<StopReason>, EngineError> {
         let key = space::user_key_of_meta(meta)?;
         if self.is_full() && !self.would_lose(key) {
-            return Ok(Some(Interruption::Full));
+            return Ok(Some(StopReason::Full));
         }
         let steps = self.pattern.as_ref().map_or(0, |pattern| pattern.cost(key));
         self.records += 1 + (key.len() + value.len()).saturating_add(steps) / RECORD_BYTES;
@@ -151,9 +151,9 @@ impl Page<'_> {
         self.name_bytes += name.len();
         if prefix.is_some() {
             self.prefixes.push(Reply::bulk(name));
-            return Ok(Some(Interruption::RolledUp));
+            return Ok(Some(StopReason::RolledUp));
         }
-        self.keys.push(Key::of(key, &record));
+        self.keys.push(KeyInfo::of(key, &record));
         Ok(None)
     }
 
@@ -176,18 +176,18 @@ impl Page<'_> {
     }
 }
 
-struct Key {
+struct KeyInfo {
     name: Vec<u8>,
-    head: Head,
+    head: RecordHeader,
     payload_bytes: usize,
 }
 
-impl Key {
+impl KeyInfo {
     fn of(name: &[u8], record: &Record<'_>) -> Self {
         Self { name: name.to_vec(), head: *record.head(), payload_bytes: record.payload_len() }
     }
 
-    fn reply(&self, on: &ReadContext<'_>) -> Outcome {
+    fn reply(&self, on: &ReadContext<'_>) -> CommandResult {
         let offset = on.databases.offset_of(self.head.revision);
         Ok(Reply::Array(vec![
             Reply::bulk(&self.name),

@@ -7,10 +7,10 @@ use quorate_engine::EngineError;
 
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf};
-use crate::types::data_type::DataType;
+use crate::types::data_type::TypeOps;
 
 const HELP: [&str; 10] = [
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -34,7 +34,7 @@ pub(crate) const SAMPLES: usize = 5;
 const BESIDE_FORMAT: u64 = 3;
 
 /// MEMORY HELP | USAGE key [SAMPLES count].
-pub(crate) fn memory(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn memory(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let is = |at: usize, name: &str| args.at(at).eq_ignore_ascii_case(name.as_bytes());
     if is(1, "HELP") {
         let lines = HELP.into_iter().map(|line| Reply::Simple(line.into()));
@@ -97,7 +97,7 @@ fn records_by_tag(
     record: &Record<'_>,
     object: u64,
 ) -> Result<Vec<(u8, u64)>, EngineError> {
-    let mut tags = (DataType::of(record.kind()).records_beside)(on.reader, record, object)?;
+    let mut tags = (TypeOps::of(record.kind()).records_beside)(on.reader, record, object)?;
     // In every type, the records of elements have tag 0.
     if tags.iter().all(|(tag, _)| *tag != 0) {
         tags.insert(0, (0, record.elements_in_records()));

@@ -6,11 +6,11 @@ use std::time::Duration;
 use quorate_api::{Args, EvictionOrder, Reply};
 
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, wrong_arity};
 use crate::layout::record::Record;
-use crate::store::eviction::Eviction;
+use crate::store::eviction::EvictionState;
 use crate::store::usage::KeyHash;
-use crate::types::data_type::DataType;
+use crate::types::data_type::TypeOps;
 use crate::types::string;
 
 /// Redis uses shared objects for integers below this value.
@@ -37,27 +37,28 @@ const HELP: [&str; 15] = [
 ];
 
 /// OBJECT ENCODING | FREQ | HELP | IDLETIME | REFCOUNT.
-pub(crate) fn object(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn object(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let word = args.at(1);
     let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let (name, wanted): (_, fn(&ReadContext<'_>, KeyHash, &Record<'_>) -> Outcome) = if is("HELP") {
-        let lines = HELP.into_iter().map(|line| Reply::Simple(line.into()));
-        let help = || Reply::Array(lines.collect());
-        return Ok(if args.len() == 2 { help() } else { wrong_arity("object|help") });
-    } else if is("ENCODING") {
-        ("object|encoding", |_, _, record| {
-            Ok(Reply::bulk((DataType::of(record.kind()).encoding)(record).as_bytes()))
-        })
-    } else if is("REFCOUNT") {
-        ("object|refcount", |_, _, record| Ok(Reply::Int(references(record))))
-    } else if is("IDLETIME") {
-        ("object|idletime", |on, hash, _| Ok(idle_time(on, hash)))
-    } else if is("FREQ") {
-        ("object|freq", |on, hash, _| frequency(on, hash))
-    } else {
-        let word = String::from_utf8_lossy(word);
-        return Ok(Reply::err(format!("unknown subcommand '{word}'. Try OBJECT HELP.")));
-    };
+    let (name, wanted): (_, fn(&ReadContext<'_>, KeyHash, &Record<'_>) -> CommandResult) =
+        if is("HELP") {
+            let lines = HELP.into_iter().map(|line| Reply::Simple(line.into()));
+            let help = || Reply::Array(lines.collect());
+            return Ok(if args.len() == 2 { help() } else { wrong_arity("object|help") });
+        } else if is("ENCODING") {
+            ("object|encoding", |_, _, record| {
+                Ok(Reply::bulk((TypeOps::of(record.kind()).encoding)(record).as_bytes()))
+            })
+        } else if is("REFCOUNT") {
+            ("object|refcount", |_, _, record| Ok(Reply::Int(references(record))))
+        } else if is("IDLETIME") {
+            ("object|idletime", |on, hash, _| Ok(idle_time(on, hash)))
+        } else if is("FREQ") {
+            ("object|freq", |on, hash, _| frequency(on, hash))
+        } else {
+            let word = String::from_utf8_lossy(word);
+            return Ok(Reply::err(format!("unknown subcommand '{word}'. Try OBJECT HELP.")));
+        };
     if args.len() != 3 {
         return Ok(wrong_arity(name));
     }
@@ -75,12 +76,12 @@ fn idle_time(on: &ReadContext<'_>, hash: KeyHash) -> Reply {
     }
 }
 
-fn frequency(on: &ReadContext<'_>, hash: KeyHash) -> Outcome {
+fn frequency(on: &ReadContext<'_>, hash: KeyHash) -> CommandResult {
     if let Some(counter) = on.usage.and_then(|usage| usage.frequency(hash)) {
         return Ok(Reply::Int(counter.into()));
     }
     if on.is_replicated
-        && Eviction::load(on.reader)?.settings.policy.order() == Some(EvictionOrder::Lfu)
+        && EvictionState::load(on.reader)?.settings.policy.order() == Some(EvictionOrder::Lfu)
     {
         let text = "each node counts for itself: send OBJECT FREQ outside of a transaction with \
             writes";

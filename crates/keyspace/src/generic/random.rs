@@ -17,7 +17,7 @@ use quorate_api::Reply;
 use quorate_engine::EngineError;
 
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::key_set::KeyRanges;
 use crate::layout::record::Record;
 use crate::layout::slot::{HASH_BITS, SLOTS};
@@ -50,7 +50,7 @@ const EXPIRED_MAX: u32 = 16;
 const WINDOW_KEYS: usize = 1024;
 
 /// RANDOMKEY.
-pub(crate) fn randomkey(on: &ReadContext<'_>) -> Outcome {
+pub(crate) fn randomkey(on: &ReadContext<'_>) -> CommandResult {
     let mut draw = KeyPicker { on, chance: SplitMix::new(on.random()) };
     if let Some(ranges) = on.databases.own_ranges(on.db) {
         let key = draw.among_foreign(ranges)?;
@@ -297,18 +297,18 @@ mod tests {
     use quorate_api::{OwnedArgs, command};
 
     use super::*;
-    use crate::context::budget::Budget;
-    use crate::keyspace::Read;
+    use crate::context::budget::ReadBudget;
+    use crate::keyspace::ReadOutcome;
     use crate::testing::{TestKeyspace, TestRng};
 
     /// The lowest and highest allowed count of a key, relative to the mean.
-    struct Bounds {
+    struct CountSpread {
         least: f64,
         most: f64,
     }
 
     /// Runs RANDOMKEY `each` times per key, at random times derived from `seed`.
-    fn spread(names: &[String], each: u32, seed: u64) -> Bounds {
+    fn spread(names: &[String], each: u32, seed: u64) -> CountSpread {
         let mut play = TestKeyspace::default();
         for name in names {
             play.run(&format!("SET {name} v"));
@@ -318,16 +318,16 @@ mod tests {
         let mut rng = TestRng(seed);
         for _ in 0..names.len() * usize::try_from(each).unwrap() {
             let moment = play.now_ms + rng.below(1 << 30);
-            let budget = Budget::of_a_turn();
+            let budget = ReadBudget::of_a_turn();
             let read = play.keyspace.read(&budget, moment, 0, spec, args.as_args()).unwrap();
-            let Read::Reply(Reply::Bulk(key)) = read else { panic!("no key (seed {seed})") };
+            let ReadOutcome::Reply(Reply::Bulk(key)) = read else { panic!("no key (seed {seed})") };
             *counts.entry(key.to_vec()).or_default() += 1;
         }
         let share = |name: &String| {
             f64::from(counts.get(name.as_bytes()).copied().unwrap_or_default()) / f64::from(each)
         };
         let shares: Vec<f64> = names.iter().map(share).collect();
-        let bounds = Bounds {
+        let bounds = CountSpread {
             least: shares.iter().copied().fold(f64::INFINITY, f64::min),
             most: shares.iter().copied().fold(0.0, f64::max),
         };

@@ -11,10 +11,10 @@ use crate::context::events::OldValue;
 use crate::context::expiry::{TimeBase, invalid};
 use crate::context::number;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::RecordSummary;
-use crate::types::data_type::DataType;
-use crate::types::restoring::{Elements, ReplaceMode, Target, has_passed};
+use crate::types::data_type::TypeOps;
+use crate::types::restoring::{ReplaceMode, TargetKey, ValueArgs, has_passed};
 
 /// Given in place of REPLACE, this word marks the list as the result of SORT. That only changes
 /// which keyspace event is published.
@@ -41,7 +41,7 @@ fn deadline(
 ///
 /// KV.LOAD is the same for more elements than a command has arguments. In place of the type it has
 /// pieces, each a type and its elements, which are packed like the fields of a stream's entry.
-pub(crate) fn restore(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn restore(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let expire_ms = deadline(on, args.at(2), !args.at(4).is_empty())?;
     let (key, place) = (args.at(1), on.place(args.at(1)));
     let old = on.find_brief(&place)?;
@@ -55,7 +55,7 @@ pub(crate) fn restore(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outc
     let replaced = if id == Id::KvLoad {
         load(on, (key, old, expire_ms), args)?
     } else {
-        let elements = Elements::of(args, VALUE, on.store.format()).ok_or_else(wrong_type)?;
+        let elements = ValueArgs::of(args, VALUE, on.store.format()).ok_or_else(wrong_type)?;
         fill(on, (key, ReplaceMode::Replaced(old), expire_ms), elements)?
     };
     notify(on, key, replaced, if args.at(3) == FOR_SORT { Id::Sort } else { Id::Restore })
@@ -75,7 +75,7 @@ fn load(
             stream_fields::read(piece, |at| Span { start: place(at.start), end: place(at.end) });
         let words = spans.as_ref().and_then(|spans| Args::new(piece, spans));
         let elements = words
-            .and_then(|words| Elements::of(words, 0, on.store.format()))
+            .and_then(|words| ValueArgs::of(words, 0, on.store.format()))
             .ok_or_else(Reply::syntax)?;
         let old = if first.is_none() { ReplaceMode::Replaced(old) } else { ReplaceMode::Kept };
         first.get_or_insert(fill(on, (key, old, expire_ms), elements)?);
@@ -84,11 +84,11 @@ fn load(
 }
 
 /// RESTORE-PIECE key deadline <REPLACE | APPEND> type element [element ...].
-pub(crate) fn restore_piece(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn restore_piece(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let expire_ms = deadline(on, args.at(2), true)?;
     let is = |word: &str| args.at(3).eq_ignore_ascii_case(word.as_bytes());
-    let elements = Elements::of(args, 4, on.store.format())
-        .filter(|it| (is("REPLACE") || is("APPEND")) && (DataType::of(it.kind).are_valid)(*it));
+    let elements = ValueArgs::of(args, 4, on.store.format())
+        .filter(|it| (is("REPLACE") || is("APPEND")) && (TypeOps::of(it.kind).are_valid)(*it));
     let elements = elements.ok_or_else(Reply::syntax)?;
     let (key, place) = (args.at(1), on.place(args.at(1)));
     let old = on.find_brief(&place)?;
@@ -102,7 +102,7 @@ pub(crate) fn restore_piece(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcom
     notify(on, key, replaced, Id::Restore)
 }
 
-fn notify(on: &mut WriteContext<'_>, key: &[u8], replaced: OldValue, id: Id) -> Outcome {
+fn notify(on: &mut WriteContext<'_>, key: &[u8], replaced: OldValue, id: Id) -> CommandResult {
     let place = on.place(key);
     // If all fields of a hash have expired, there is no new value.
     if on.store.tells_any() && on.store.brief(&place)?.is_some() {
@@ -115,14 +115,14 @@ fn notify(on: &mut WriteContext<'_>, key: &[u8], replaced: OldValue, id: Id) -> 
 fn fill(
     on: &mut WriteContext<'_>,
     (key, old, expire_ms): (&[u8], ReplaceMode, Option<u64>),
-    elements: Elements<'_>,
+    elements: ValueArgs<'_>,
 ) -> Result<OldValue, EarlyExit> {
     let (kind, place) = (elements.kind, on.place(key));
     let replaced = match old {
         ReplaceMode::Replaced(old) => on.replaced(&place, old.as_ref(), kind)?,
         ReplaceMode::Kept => OldValue::Nothing,
     };
-    (DataType::of(kind).restore)(on, Target { place, old, expire_ms }, elements)?;
+    (TypeOps::of(kind).restore)(on, TargetKey { place, old, expire_ms }, elements)?;
     Ok(replaced)
 }
 

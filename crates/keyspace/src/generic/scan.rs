@@ -14,12 +14,12 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::slot::{HASH_BITS, POSITION_BITS, SLOTS, position};
 use crate::layout::system_space;
 use crate::types::scan::{Options, cursor};
@@ -74,11 +74,11 @@ pub fn is_before_cursor(key: &[u8], cursor: u64) -> bool {
 }
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type].
-pub(crate) fn scan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn scan(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(2), None)?;
     let format = system_space::node_key(system_space::CLUSTER_FORMAT);
-    let mut found = on.list_reply(Shape::Array);
+    let mut found = on.list_reply(ReplyShape::Array);
     let take = |key: &[u8]| {
         if options.admits(on, key)? {
             found.push_uncounted(key);

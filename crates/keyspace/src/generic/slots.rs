@@ -7,14 +7,14 @@ use quorate_api::{Args, Reply};
 use super::scan::page;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::slot::{HASH_BITS, SLOTS, slot};
 
 /// How many entries of the index are read at a time. Most slots have few keys.
 const PAGE_KEYS: usize = 32;
 
 /// SLOT.COUNT slot.
-pub(crate) fn count(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn count(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let wanted = valid(number::parse_or_error(args.at(1))?);
     let mut count = 0;
     visit(on, wanted.ok_or_else(|| Reply::err("Invalid slot"))?, |_| {
@@ -25,7 +25,7 @@ pub(crate) fn count(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SLOT.KEYS slot count.
-pub(crate) fn keys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn keys(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let wanted = valid(number::parse_or_error(args.at(1))?);
     let most = usize::try_from(number::parse_or_error(args.at(2))?).ok();
     let (wanted, most) =

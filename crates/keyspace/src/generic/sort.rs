@@ -20,11 +20,11 @@ use self::pattern::Pattern;
 use self::request::Request;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::generic::restore::FOR_SORT;
 use crate::layout::copies::COPY_BYTES_MAX;
 use crate::layout::record::Record;
-use crate::types::dictionary::Dictionary;
+use crate::types::dictionary::CollectionView;
 use crate::types::{list, sorted_set};
 
 /// How many elements are looked up together.
@@ -32,7 +32,7 @@ const CHUNK: usize = 256;
 
 /// SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE
 /// destination]. With STORE, this returns the elements to store.
-pub(crate) fn sort(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn sort(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let request = Request::parse(args, id == Id::Sort)?;
     let Some(record) = on.find(args.at(1))? else { return Ok(Reply::Array(Vec::new())) };
     let elements = if request.is_unsorted && record.kind() != Kind::Set {
@@ -83,7 +83,7 @@ fn in_order(
     };
     match record.kind() {
         Kind::List => {
-            let list = list::View::of(on, record)?;
+            let list = list::ListView::of(on, record)?;
             let mut sorter = Sorter::new(request, is_text, list.len());
             let mut taken = 0;
             while taken < list.len() {
@@ -99,7 +99,7 @@ fn in_order(
             Ok(sorter.finish())
         }
         Kind::Set | Kind::Zset => {
-            let set = Dictionary::of(on.reader, record)?;
+            let set = CollectionView::of(on.reader, record)?;
             let mut sorter = Sorter::new(request, is_text, set.len());
             let mut cursor = 0;
             loop {
@@ -128,7 +128,7 @@ fn as_they_lie(
     let mut elements = Vec::new();
     match record.kind() {
         Kind::List => {
-            let list = list::View::of(on, record)?;
+            let list = list::ListView::of(on, record)?;
             let (skipped, taken) = of(list.len());
             let first = if request.is_descending { list.len() - skipped - taken } else { skipped };
             list.visit(first, taken, &mut |element| {
@@ -140,7 +140,7 @@ fn as_they_lie(
             }
         }
         Kind::Zset => {
-            let set = Dictionary::of(on.reader, record)?;
+            let set = CollectionView::of(on.reader, record)?;
             let (skipped, taken) = of(set.len());
             let take = &mut |member: &[u8]| elements.push(keep(on, member));
             sorted_set::members_in_order(&set, request.is_descending, [skipped, taken], take)?;

@@ -5,9 +5,9 @@ use quorate_engine::EngineError;
 
 use super::databases;
 use crate::context::applying::WriteContext;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::layout::record::{Head, Record, RecordSummary};
-use crate::store::event::Event;
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::layout::record::{Record, RecordHeader, RecordSummary};
+use crate::store::event::KeyspaceEvent;
 use crate::store::{ElementCleanup, KeyLocation};
 
 /// Puts `record` at `to`, with this command's revision, and removes it from `from`. The elements of
@@ -21,7 +21,7 @@ fn transfer(
     old: Option<&RecordSummary>,
     [left, came]: [&'static str; 2],
 ) -> Result<(), EngineError> {
-    let head = Head { revision: on.revision, ..*record.head() };
+    let head = RecordHeader { revision: on.revision, ..*record.head() };
     let replaced = on.replaced(to, old, record.kind())?;
     if on.store.can_replace_head(&record, &head) {
         on.store.move_long([from, to], record, old, head)?;
@@ -30,14 +30,14 @@ fn transfer(
         on.store.write(to, old, record.with_head(head))?;
     }
     on.notify_recreated(to, replaced);
-    on.notify(from, Event::generic(left));
-    on.notify(to, Event::generic(came));
+    on.notify(from, KeyspaceEvent::generic(left));
+    on.notify(to, KeyspaceEvent::generic(came));
     on.notify_overwritten(to, replaced);
     Ok(())
 }
 
 /// RENAME key newkey, RENAMENX key newkey.
-pub(crate) fn rename(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn rename(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> CommandResult {
     let only_new = id == CommandId::Renamenx;
     let (from, to) = (on.place(args.at(1)), on.place(args.at(2)));
     let Some(record) = on.find(&from)? else { return Ok(Reply::err("no such key")) };
@@ -58,7 +58,7 @@ pub(crate) fn destination_of_move(args: Args<'_>) -> Result<u8, EarlyExit> {
 }
 
 /// MOVE key db.
-pub(crate) fn move_key(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn move_key(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let db = destination_of_move(args)?;
     if db == on.db {
         return Err(same_objects());
@@ -104,7 +104,7 @@ impl CopyOptions {
 }
 
 /// COPY source destination [DB destination-db] [REPLACE].
-pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let CopyOptions { db, replace } = CopyOptions::parse(args)?;
     let from = on.place(args.at(1));
     let to = on.store.place(db.unwrap_or(on.db), args.at(COPY_DESTINATION));
@@ -116,7 +116,7 @@ pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     if replaced.is_some() && !replace {
         return Ok(Reply::Int(0));
     }
-    let head = Head { revision: on.revision, ..*record.head() };
+    let head = RecordHeader { revision: on.revision, ..*record.head() };
     let mut copy = record.with_head(head);
     if let Some(object) = record.brief().object() {
         // Two records must never have the same object id. Otherwise, removing one would remove the

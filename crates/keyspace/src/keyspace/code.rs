@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_engine::{EngineError, Reader};
 
 use crate::keyspace::Keyspace;
-use crate::system::functions::{self, Counts, Function};
+use crate::system::functions::{self, Function, LibraryStats};
 use crate::system::scripts;
 
 /// The scripts and functions of one state. On the event loop, each method may fail with
@@ -78,7 +78,7 @@ impl StoredCode<'_> {
     ///
     /// # Errors
     /// The engine failed.
-    pub fn function_counts(self) -> Result<Counts, EngineError> {
+    pub fn function_counts(self) -> Result<LibraryStats, EngineError> {
         functions::counts(self.0)
     }
 }

@@ -15,7 +15,7 @@ use quorate_engine::{
     View,
 };
 
-use crate::context::budget::Budget;
+use crate::context::budget::ReadBudget;
 use crate::keyspace::Keyspace;
 use crate::keyspace::frozen::FetchedRecords;
 use crate::layout::revision::EntryContext;
@@ -128,7 +128,7 @@ impl Keyspace {
     /// As [`Keyspace::apply`].
     pub fn try_command(
         &mut self,
-        budget: &Budget,
+        budget: &ReadBudget,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,

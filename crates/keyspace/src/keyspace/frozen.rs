@@ -9,24 +9,24 @@ use quorate_api::{Args, Spec};
 use quorate_engine::{EngineError, FetchResult, Reader, View};
 
 use crate::commands;
-use crate::context::budget::{Budget, BudgetedReader};
+use crate::context::budget::{BudgetedReader, ReadBudget};
 use crate::context::counts::CountCache;
 use crate::context::reading::{ReadContext, ReadStats};
 use crate::keyspace::code::StoredCode;
-use crate::keyspace::{Read, refusal};
-use crate::layout::copies::CopyArena;
+use crate::keyspace::{ReadOutcome, refusal};
+use crate::layout::copies::ReplyArena;
 use crate::layout::database::Databases;
 use crate::layout::space;
-use crate::store::eviction::Eviction;
-use crate::store::meter::Meter;
+use crate::store::eviction::EvictionState;
+use crate::store::meter::WorkMeter;
 use crate::store::usage::AccessTable;
 
 /// A state from which a read is served between entries.
 pub(crate) struct ReadSource<'a> {
     pub(crate) reader: &'a dyn Reader,
-    pub(crate) budget: &'a Budget,
-    pub(crate) meter: &'a Meter,
-    pub(crate) copies: &'a CopyArena,
+    pub(crate) budget: &'a ReadBudget,
+    pub(crate) meter: &'a WorkMeter,
+    pub(crate) copies: &'a ReplyArena,
     pub(crate) databases: &'a Databases,
     pub(crate) usage: Option<&'a AccessTable>,
     pub(crate) counts: &'a CountCache,
@@ -47,9 +47,9 @@ impl ReadSource<'_> {
         spec: &'static Spec,
         args: Args<'_>,
         count: impl FnOnce(&ReadStats),
-    ) -> Result<Read, EngineError> {
+    ) -> Result<ReadOutcome, EngineError> {
         if let Some(refusal) = refusal(db, spec, args) {
-            return Ok(Read::Reply(refusal));
+            return Ok(ReadOutcome::Reply(refusal));
         }
         self.look(now_ms, db, spec.name, |reading| {
             let read = || reading.settle(commands::read(reading, spec.id, args));
@@ -57,9 +57,9 @@ impl ReadSource<'_> {
             match reading.met.crossed_ms.get() {
                 0 => {
                     count(&reading.met);
-                    Ok(Read::Reply(reply))
+                    Ok(ReadOutcome::Reply(reply))
                 }
-                crossed_ms => Ok(Read::NeedsTimestamp(crossed_ms)),
+                crossed_ms => Ok(ReadOutcome::NeedsTimestamp(crossed_ms)),
             }
         })
     }
@@ -97,12 +97,12 @@ impl ReadSource<'_> {
 pub struct FrozenView {
     view: Box<dyn View>,
     databases: Databases,
-    eviction: Eviction,
+    eviction: EvictionState,
     timestamp_ms: u64,
     /// The revision of the state.
     seen: u64,
     draws: Cell<u64>,
-    copies: CopyArena,
+    copies: ReplyArena,
     counts: Arc<CountCache>,
     hits: Cell<u64>,
     misses: Cell<u64>,
@@ -133,13 +133,13 @@ impl FrozenView {
     pub(crate) fn new(
         view: Box<dyn View>,
         databases: Databases,
-        eviction: Eviction,
+        eviction: EvictionState,
         counts: Arc<CountCache>,
         (timestamp_ms, seen): (u64, u64),
         draw: u64,
     ) -> Self {
         let zero = || Cell::new(0);
-        let (copies, draws) = (CopyArena::default(), Cell::new(draw << 16));
+        let (copies, draws) = (ReplyArena::default(), Cell::new(draw << 16));
         Self {
             view,
             databases,
@@ -161,13 +161,13 @@ impl FrozenView {
     /// more than `budget`.
     pub fn read(
         &self,
-        budget: &Budget,
+        budget: &ReadBudget,
         now_ms: u64,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
-    ) -> Result<Read, EngineError> {
-        self.state(budget, &Meter::default()).read(now_ms, db, spec, args, |met| {
+    ) -> Result<ReadOutcome, EngineError> {
+        self.state(budget, &WorkMeter::default()).read(now_ms, db, spec, args, |met| {
             self.eviction.note_read(met.hits.get(), &self.databases, db, spec, args);
             self.hits.set(self.hits.get() + met.hits.get());
             self.misses.set(self.misses.get() + met.misses.get());
@@ -190,7 +190,7 @@ impl FrozenView {
         db: u8,
         look: impl FnOnce(&ReadContext<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        self.state(&Budget::of_memory(u64::MAX), &Meter::default()).look(
+        self.state(&ReadBudget::of_memory(u64::MAX), &WorkMeter::default()).look(
             self.timestamp_ms,
             db,
             "",
@@ -198,7 +198,7 @@ impl FrozenView {
         )
     }
 
-    fn state<'a>(&'a self, budget: &'a Budget, meter: &'a Meter) -> ReadSource<'a> {
+    fn state<'a>(&'a self, budget: &'a ReadBudget, meter: &'a WorkMeter) -> ReadSource<'a> {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         ReadSource {
@@ -215,7 +215,7 @@ impl FrozenView {
         }
     }
 
-    pub(crate) fn eviction(&self) -> &Eviction {
+    pub(crate) fn eviction(&self) -> &EvictionState {
         &self.eviction
     }
 

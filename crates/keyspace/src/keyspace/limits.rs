@@ -4,12 +4,12 @@
 use quorate_engine::{DeferReason, EngineError};
 
 use crate::keyspace::Keyspace;
-use crate::store::meter::{WorkDone, records_in};
+use crate::store::meter::{WorkUnits, records_in};
 
 impl Keyspace {
     /// Returns the work counted since the last [`Keyspace::take_spent`], including the work of dry
     /// runs.
-    pub fn spent(&self) -> WorkDone {
+    pub fn spent(&self) -> WorkUnits {
         self.store.meter().spent()
     }
 
@@ -17,14 +17,14 @@ impl Keyspace {
     ///
     /// # Panics
     /// Within an entry.
-    pub fn take_spent(&mut self) -> WorkDone {
+    pub fn take_spent(&mut self) -> WorkUnits {
         assert!(self.is_between_entries(), "the limit of an entry depends on the count");
         self.store.meter().take()
     }
 
     /// Counts work that did not go through the engine, as the equivalent of `records` records.
     pub fn count_work(&self, records: u64) {
-        self.store.meter().add(WorkDone { records, excess: 0 });
+        self.store.meter().add(WorkUnits { records, excess: 0 });
     }
 
     /// Makes subsequent commands of a dry run fail with [`EngineError::Deferred`] if they take too
@@ -46,7 +46,7 @@ impl Keyspace {
     /// [`EngineError::Deferred`]: there is no memory for the reply.
     pub fn keep_reply(&mut self, bytes: usize) -> Result<(), EngineError> {
         let records = records_in(bytes);
-        self.store.meter().add(WorkDone { records, excess: records });
+        self.store.meter().add(WorkUnits { records, excess: records });
         self.store.metered_mut().keep_reply(bytes)
     }
 

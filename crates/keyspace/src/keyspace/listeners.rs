@@ -4,7 +4,7 @@
 use quorate_api::KeyEvents;
 
 use super::Keyspace;
-use crate::store::changes::{Change, Flush};
+use crate::store::changes::{Change, FlushEvent};
 
 impl Keyspace {
     /// Records the changes of `key` until each call has been matched by a [`Keyspace::unlisten`].
@@ -41,7 +41,7 @@ impl Keyspace {
 
     /// The flushes of the current entry since the last call, if there were any.
     #[inline]
-    pub fn take_flushes(&mut self) -> Option<Vec<Flush>> {
+    pub fn take_flushes(&mut self) -> Option<Vec<FlushEvent>> {
         let flushes = &mut self.store.changes.flushes;
         (!flushes.is_empty()).then(|| std::mem::take(flushes))
     }

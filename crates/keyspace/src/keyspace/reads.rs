@@ -6,18 +6,18 @@ use std::sync::Arc;
 use quorate_api::{Args, Reply, Spec};
 use quorate_engine::{EngineError, View};
 
-use super::{Keyspace, OpenEntry, refusal};
+use super::{CurrentEntry, Keyspace, refusal};
 use crate::commands;
-use crate::context::budget::{Budget, BudgetedReader};
+use crate::context::budget::{BudgetedReader, ReadBudget};
 use crate::context::reading::{ReadContext, ReadStats};
 use crate::keyspace::frozen::{FrozenView, ReadSource};
-use crate::layout::list_reply::ListForm;
+use crate::layout::list_reply::ListFormat;
 use crate::layout::revision::{EntryContext, revision, revision_after};
 use crate::store::usage::AccessTable;
 
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Read {
+pub enum ReadOutcome {
     /// The reply.
     Reply(Reply),
     /// The read encountered a key that expires between the applied timestamp and the time of the
@@ -37,12 +37,12 @@ impl Keyspace {
     /// Within an entry, because a partly applied entry must not be visible.
     pub fn read(
         &self,
-        budget: &Budget,
+        budget: &ReadBudget,
         now_ms: u64,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
-    ) -> Result<Read, EngineError> {
+    ) -> Result<ReadOutcome, EngineError> {
         self.state(budget).read(now_ms, db, spec, args, |met| self.count(met, db, spec, args))
     }
 
@@ -53,45 +53,45 @@ impl Keyspace {
     pub fn is_quick(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         // Enough for a page of a list, or the fields of an object.
         const RECORDS_MAX: usize = 256;
-        let budget = Budget::of_one(RECORDS_MAX);
+        let budget = ReadBudget::of_one(RECORDS_MAX);
         let read =
-            budget.with_form(ListForm::Encoded, || self.read_quietly(&budget, db, spec, args));
+            budget.with_form(ListFormat::Encoded, || self.read_quietly(&budget, db, spec, args));
         !matches!(read, Err(EngineError::Deferred(_)))
     }
 
     /// As [`Keyspace::read`] at the applied timestamp, but counts no hits, misses or uses of keys.
     pub(crate) fn read_quietly(
         &self,
-        budget: &Budget,
+        budget: &ReadBudget,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
-    ) -> Result<Read, EngineError> {
+    ) -> Result<ReadOutcome, EngineError> {
         self.state(budget).read(self.timestamp_ms(), db, spec, args, |_| ())
     }
 
     /// As [`Keyspace::read_quietly`], but runs a closure, for facts that no command returns.
     pub(crate) fn look_quietly<T>(
         &self,
-        budget: &Budget,
+        budget: &ReadBudget,
         db: u8,
         look: impl FnOnce(&ReadContext<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         self.state(budget).look(self.timestamp_ms(), db, "", look)
     }
 
-    pub(crate) fn state<'a>(&'a self, budget: &'a Budget) -> ReadSource<'a> {
+    pub(crate) fn state<'a>(&'a self, budget: &'a ReadBudget) -> ReadSource<'a> {
         assert!(self.open.is_none(), "reads come between entries");
         self.applied_state(budget)
     }
 
     /// The state within the current entry, for internal reads whose results no client sees.
-    pub(crate) fn state_within<'a>(&'a self, budget: &'a Budget) -> ReadSource<'a> {
+    pub(crate) fn state_within<'a>(&'a self, budget: &'a ReadBudget) -> ReadSource<'a> {
         let (timestamp_ms, seen) = (self.entry().moment.timestamp_ms, self.revision_within());
         ReadSource { reader: self.engine(), timestamp_ms, seen, ..self.applied_state(budget) }
     }
 
-    fn applied_state<'a>(&'a self, budget: &'a Budget) -> ReadSource<'a> {
+    fn applied_state<'a>(&'a self, budget: &'a ReadBudget) -> ReadSource<'a> {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         ReadSource {
@@ -125,7 +125,7 @@ impl Keyspace {
     /// `draw`.
     pub(crate) fn look_again(
         &self,
-        budget: &Budget,
+        budget: &ReadBudget,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
@@ -147,7 +147,7 @@ impl Keyspace {
 
     /// The revision of the state within the current entry.
     fn revision_within(&self) -> u64 {
-        let OpenEntry { moment, position } = self.entry();
+        let CurrentEntry { moment, position } = self.entry();
         match position.checked_sub(1) {
             Some(last) => revision(moment.index, last),
             None => revision_after(moment.index - 1),
@@ -157,7 +157,7 @@ impl Keyspace {
     /// Executes a read on the state within the current entry. `seen` is the revision of that state.
     pub(super) fn read_within(
         &self,
-        budget: &Budget,
+        budget: &ReadBudget,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
@@ -169,7 +169,7 @@ impl Keyspace {
         let reading = ReadContext {
             reader: &reader,
             budgeted: &reader,
-            list_form: ListForm::Ordinary,
+            list_form: ListFormat::Ordinary,
             copies: &self.copies,
             databases: self.store.system.databases.get(),
             db,

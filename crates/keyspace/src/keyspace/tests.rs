@@ -71,7 +71,7 @@ fn a_read_within_an_entry_panics() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
     keyspace.begin(EntryContext { index: 1, ..EntryContext::default() });
     let (spec, args) = args("GET k");
-    drop(keyspace.read(&Budget::of_an_entry(), 0, 0, spec, args.as_args()));
+    drop(keyspace.read(&ReadBudget::of_an_entry(), 0, 0, spec, args.as_args()));
 }
 
 #[test]
@@ -110,8 +110,8 @@ fn a_read_that_crosses_an_expiry_requests_a_newer_timestamp() {
     ] {
         play.now_ms = START_MS + at;
         let needs = match play.read(line) {
-            Read::Reply(_) => None,
-            Read::NeedsTimestamp(timestamp_ms) => Some(timestamp_ms),
+            ReadOutcome::Reply(_) => None,
+            ReadOutcome::NeedsTimestamp(timestamp_ms) => Some(timestamp_ms),
         };
         assert_eq!(needs, needed, "{line} after {at} ms");
     }
@@ -120,7 +120,7 @@ fn a_read_that_crosses_an_expiry_requests_a_newer_timestamp() {
     play.entry(|_| ());
     assert_eq!(
         play.read("MGET a b"),
-        Read::Reply(Reply::Array(vec![Reply::Nil, Reply::bulk(b"v")]))
+        ReadOutcome::Reply(Reply::Array(vec![Reply::Nil, Reply::bulk(b"v")]))
     );
     let after = play.keyspace.counters();
     assert_eq!((after.hits - before.hits, after.misses - before.misses), (1, 1));
@@ -133,7 +133,7 @@ fn a_clock_behind_the_timestamp_does_not_revive_expired_keys() {
     play.now_ms += 100;
     play.entry(|_| ());
     play.now_ms -= 100;
-    assert_eq!(play.read("GET a"), Read::Reply(Reply::Nil));
+    assert_eq!(play.read("GET a"), ReadOutcome::Reply(Reply::Nil));
 }
 
 #[test]

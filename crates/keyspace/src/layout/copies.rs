@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = 32 * 1024;
 pub(crate) const ELEMENT_BYTES: usize = 40;
 
 #[derive(Debug, Default)]
-pub(crate) struct CopyArena {
+pub(crate) struct ReplyArena {
     /// The chunk that is being filled.
     chunk: RefCell<BytesMut>,
     element_bytes: Cell<usize>,
@@ -27,7 +27,7 @@ pub(crate) struct CopyArena {
     pub(super) encoder: RefCell<ListEncoder>,
 }
 
-impl CopyArena {
+impl ReplyArena {
     /// A reply with a copy of `bytes`. Allocating memory for each of a million replies would take
     /// longer than everything else, and so would freeing it.
     pub(crate) fn reply(&self, bytes: &[u8]) -> Reply {
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn copies_stay_intact_while_other_copies_are_made_and_dropped() {
-        let copies = CopyArena::default();
+        let copies = ReplyArena::default();
         let value = |n: usize| vec![u8::try_from(n % 251).unwrap(); n % COPY_BYTES_MAX];
         let mut kept = Vec::new();
         for n in 0..2_000 {
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_chunk_is_used_again_when_its_copies_are_gone() {
-        let copies = CopyArena::default();
+        let copies = ReplyArena::default();
         let first = copies.copy(&[1; 1000]).as_ptr();
         let again = (0..200).any(|_| copies.copy(&[2; 1000]).as_ptr() == first);
         assert!(again, "200 KB went through chunks of 32 KiB");

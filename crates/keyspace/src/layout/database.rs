@@ -13,7 +13,7 @@ use quorate_api::shards::KeySet;
 
 use crate::layout::clock_offset::ClockOffset;
 use crate::layout::codec::Decoder;
-use crate::layout::foreign::{ForeignRecords, SplitCounts, part_of};
+use crate::layout::foreign::{SplitCounts, UnownedRecords, part_of};
 use crate::layout::index_counts::{IndexCounts, KeyCount};
 use crate::layout::key_set::{self, ALL_SLOTS, Coverage, KeyRanges};
 use crate::layout::search_index::Indexes;
@@ -70,7 +70,7 @@ pub(crate) struct Databases {
     /// number has its own record.
     pub(crate) converted_from: u64,
     /// The foreign keys. Set from a split until its foreign keys are removed.
-    pub(crate) foreign: Option<Box<ForeignRecords>>,
+    pub(crate) foreign: Option<Box<UnownedRecords>>,
     /// The key counts of a split's sides. Set from the preparation of the split until its foreign
     /// keys may be removed.
     pub(crate) counts: Option<Box<SplitCounts>>,
@@ -250,7 +250,7 @@ impl Databases {
         }
         if flags & HAS_FOREIGN != 0 {
             let has_table = flags & FOREIGN_HAS_TABLE != 0;
-            all.foreign = Some(Box::new(ForeignRecords::read(&mut decoder, has_table)?));
+            all.foreign = Some(Box::new(UnownedRecords::read(&mut decoder, has_table)?));
         }
         if flags & HAS_COUNTS != 0 {
             let has_tables = flags & COUNTS_HAVE_TABLES != 0;
@@ -451,7 +451,7 @@ mod tests {
     fn foreign_versioned_keys_do_not_prevent_a_swap() {
         let owning = |own| {
             let tallies = [KeyCount::default(); ROWS];
-            let foreign = ForeignRecords { own, has_versioned: true, tallies, removal: None };
+            let foreign = UnownedRecords { own, has_versioned: true, tallies, removal: None };
             Databases { foreign: Some(Box::new(foreign)), ..Databases::default() }
         };
         assert!(owning(KeySet::all()).can_swap(0));

@@ -14,7 +14,7 @@ use crate::layout::key_set::{self, Coverage};
 
 /// The records that a Raft group still stores although another group owns them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ForeignRecords {
+pub(crate) struct UnownedRecords {
     /// The keys that are not foreign.
     pub(crate) own: KeySet,
     /// True if versioned keys are stored here and are foreign.
@@ -26,7 +26,7 @@ pub(crate) struct ForeignRecords {
     pub(crate) removal: Option<Bytes>,
 }
 
-impl ForeignRecords {
+impl UnownedRecords {
     pub(crate) fn has(&self, db: u8, key: &[u8]) -> bool {
         !self.own.contains(db, key)
     }

@@ -5,10 +5,10 @@
 //! with the engine and which the front-end sends in chunks.
 
 use quorate_api::Reply;
-use quorate_api::encoded::{self, ListEncoder, Shape};
+use quorate_api::encoded::{self, ListEncoder, ReplyShape};
 use quorate_engine::FoundValue;
 
-use super::copies::CopyArena;
+use super::copies::ReplyArena;
 
 /// The size at which a reply stops being encoded.
 const ENCODED_BYTES_MAX: usize = 128 * 1024;
@@ -17,7 +17,7 @@ const ELEMENT_BYTES_MAX: usize = 8 * 1024;
 
 /// How a read returns many elements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ListForm {
+pub enum ListFormat {
     /// As arrays, sets and maps of replies.
     #[default]
     Ordinary,
@@ -25,7 +25,7 @@ pub enum ListForm {
     Encoded,
 }
 
-enum Elements {
+enum ReplyBuffer {
     Encoded(ListEncoder),
     Items(Vec<Reply>),
     /// The pairs of a map, and a key that awaits its value.
@@ -34,18 +34,18 @@ enum Elements {
 
 /// A reply under construction. The keys and values of a map are pushed in turn. Elements count
 /// towards the read's memory limit alike in both forms.
-pub(crate) struct ListReply<'a> {
-    copies: &'a CopyArena,
-    shape: Shape,
-    elements: Elements,
+pub(crate) struct ListReplyBuilder<'a> {
+    copies: &'a ReplyArena,
+    shape: ReplyShape,
+    elements: ReplyBuffer,
 }
 
-impl<'a> ListReply<'a> {
-    pub(crate) fn new(copies: &'a CopyArena, form: ListForm, shape: Shape) -> Self {
+impl<'a> ListReplyBuilder<'a> {
+    pub(crate) fn new(copies: &'a ReplyArena, form: ListFormat, shape: ReplyShape) -> Self {
         let elements = match (form, shape) {
-            (ListForm::Encoded, _) => Elements::Encoded(copies.encoder.take()),
-            (_, Shape::Array | Shape::Set) => Elements::Items(Vec::new()),
-            (_, Shape::Map | Shape::Scored) => Elements::Pairs(Vec::new(), None),
+            (ListFormat::Encoded, _) => ReplyBuffer::Encoded(copies.encoder.take()),
+            (_, ReplyShape::Array | ReplyShape::Set) => ReplyBuffer::Items(Vec::new()),
+            (_, ReplyShape::Map | ReplyShape::Scored) => ReplyBuffer::Pairs(Vec::new(), None),
         };
         Self { copies, shape, elements }
     }
@@ -76,7 +76,7 @@ impl<'a> ListReply<'a> {
         }
     }
 
-    /// Adds a member's score to a reply of the shape [`Shape::Scored`]. It is not counted.
+    /// Adds a member's score to a reply of the shape [`ReplyShape::Scored`]. It is not counted.
     #[inline]
     pub(crate) fn push_score(&mut self, score: f64) {
         match self.encoder_for(0) {
@@ -88,7 +88,7 @@ impl<'a> ListReply<'a> {
     /// Returns the encoder, if the next element of about `bytes` is to be encoded.
     #[inline]
     pub(crate) fn encoder_for(&mut self, bytes: usize) -> Option<&mut ListEncoder> {
-        let Elements::Encoded(encoder) = &mut self.elements else { return None };
+        let ReplyBuffer::Encoded(encoder) = &mut self.elements else { return None };
         (bytes <= ELEMENT_BYTES_MAX && encoder.bytes() < ENCODED_BYTES_MAX).then_some(encoder)
     }
 
@@ -96,9 +96,9 @@ impl<'a> ListReply<'a> {
     #[inline]
     pub(crate) fn push_reply(&mut self, reply: Reply) {
         match &mut self.elements {
-            Elements::Encoded(_) => self.expand_and_push(reply),
-            Elements::Items(items) => items.push(reply),
-            Elements::Pairs(pairs, key) => match key.take() {
+            ReplyBuffer::Encoded(_) => self.expand_and_push(reply),
+            ReplyBuffer::Items(items) => items.push(reply),
+            ReplyBuffer::Pairs(pairs, key) => match key.take() {
                 Some(key) => pairs.push((key, reply)),
                 None => *key = Some(reply),
             },
@@ -107,14 +107,14 @@ impl<'a> ListReply<'a> {
 
     #[cold]
     fn expand_and_push(&mut self, reply: Reply) {
-        let ordinary = Self::new(self.copies, ListForm::Ordinary, self.shape);
+        let ordinary = Self::new(self.copies, ListFormat::Ordinary, self.shape);
         // Expand the elements as an array, because the last key may still await its value.
-        let flat = Self { shape: Shape::Array, ..std::mem::replace(self, ordinary) };
+        let flat = Self { shape: ReplyShape::Array, ..std::mem::replace(self, ordinary) };
         let Reply::Array(items) = encoded::expand(flat.finish()) else {
             unreachable!("the shape is that of an array")
         };
         for (nth, item) in items.into_iter().enumerate() {
-            let is_score = self.shape == Shape::Scored && nth % 2 == 1;
+            let is_score = self.shape == ReplyShape::Scored && nth % 2 == 1;
             self.push_reply(match item {
                 Reply::Bulk(text) if is_score => encoded::score_of(&text),
                 item => item,
@@ -125,22 +125,22 @@ impl<'a> ListReply<'a> {
 
     pub(crate) fn is_empty(&self) -> bool {
         match &self.elements {
-            Elements::Encoded(encoder) => encoder.bytes() == 0,
-            Elements::Items(items) => items.is_empty(),
-            Elements::Pairs(pairs, key) => pairs.is_empty() && key.is_none(),
+            ReplyBuffer::Encoded(encoder) => encoder.bytes() == 0,
+            ReplyBuffer::Items(items) => items.is_empty(),
+            ReplyBuffer::Pairs(pairs, key) => pairs.is_empty() && key.is_none(),
         }
     }
 
     pub(crate) fn finish(self) -> Reply {
         match self.elements {
-            Elements::Encoded(mut encoder) => {
+            ReplyBuffer::Encoded(mut encoder) => {
                 let reply = encoder.finish(self.shape);
                 self.copies.encoder.replace(encoder);
                 reply
             }
-            Elements::Items(items) if self.shape == Shape::Set => Reply::Set(items),
-            Elements::Items(items) => Reply::Array(items),
-            Elements::Pairs(pairs, _) => Reply::Map(pairs),
+            ReplyBuffer::Items(items) if self.shape == ReplyShape::Set => Reply::Set(items),
+            ReplyBuffer::Items(items) => Reply::Array(items),
+            ReplyBuffer::Pairs(pairs, _) => Reply::Map(pairs),
         }
     }
 }
@@ -171,7 +171,7 @@ mod tests {
                 ZSCAN z 0 COUNT 999,XRANGE x - +,KEYS *,SCAN 0 COUNT 999";
             for line in reads.split(',') {
                 play.run(line);
-                let reply = match play.reply_in(ListForm::Encoded, line) {
+                let reply = match play.reply_in(ListFormat::Encoded, line) {
                     Reply::Array(mut page) if line.contains("SCAN") => page.remove(1),
                     reply => reply,
                 };

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A long string without an expiry may have an expiry field that is filled with zeros. An expiry
-//! can then be added without moving the payload ([`Head::keeps_expiry_space`]).
+//! can then be added without moving the payload ([`RecordHeader::keeps_expiry_space`]).
 //!
 //! The payload of a string is its value, and the payload of a small collection contains all its
 //! elements. A large collection is marked by a flag and stores its elements in separate records.
@@ -20,7 +20,7 @@ use quorate_api::{Kind, Reply};
 use quorate_engine::{EngineError, FoundValue};
 
 use crate::layout::codec::Decoder;
-use crate::layout::copies::{COPY_BYTES_MAX, CopyArena};
+use crate::layout::copies::{COPY_BYTES_MAX, ReplyArena};
 use crate::layout::space::damaged;
 
 /// Flag: an expiry follows the revision.
@@ -57,7 +57,7 @@ pub(crate) enum Encoding {
 
 /// The header with which every key's record starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct RecordHeader {
     /// The key's data type.
     pub(crate) kind: Kind,
     pub(crate) encoding: Encoding,
@@ -74,7 +74,7 @@ pub(crate) struct Head {
     pub(crate) fields_expire_ms: Option<u64>,
 }
 
-impl Head {
+impl RecordHeader {
     /// Creates the header of a new collection.
     pub(crate) fn new(kind: Kind, revision: u64) -> Self {
         Self {
@@ -161,10 +161,10 @@ impl Head {
 
 /// Splits a stored record into its header, its `RecordSummary` and the offset of its payload.
 #[inline]
-fn split(record: &FoundValue<'_>) -> Option<(Head, RecordSummary, usize)> {
+fn split(record: &FoundValue<'_>) -> Option<(RecordHeader, RecordSummary, usize)> {
     let bytes = record.front();
     let mut decoder = Decoder::new(bytes);
-    let head = Head::decode(&mut decoder)?;
+    let head = RecordHeader::decode(&mut decoder)?;
     let payload = decoder.rest();
     // If the payload is too short for an object id, the record is damaged.
     let object = if head.is_spread { Some(Decoder::new(payload).u64()?) } else { None };
@@ -185,18 +185,18 @@ impl RecordSummary {
     /// The summary of a record that has neither an expiry nor separate element records.
     pub(crate) const PLAIN: Self = Self { expire_ms: None, object: None, fields_expire_ms: None };
 
-    fn of(head: &Head, object: Option<u64>) -> Self {
+    fn of(head: &RecordHeader, object: Option<u64>) -> Self {
         Self { expire_ms: head.expire_ms, object, fields_expire_ms: head.fields_expire_ms }
     }
 
     /// The summary of a record with this header and without separate element records.
-    pub(crate) fn of_whole(head: Head) -> Self {
+    pub(crate) fn of_whole(head: RecordHeader) -> Self {
         Self::of(&head, None)
     }
 
     /// The summary of a record with this header and payload.
     #[inline]
-    pub(crate) fn of_parts(head: &Head, payload: &[u8]) -> Self {
+    pub(crate) fn of_parts(head: &RecordHeader, payload: &[u8]) -> Self {
         Self::of(head, head.is_spread.then(|| Decoder::new(payload).u64()).flatten())
     }
 
@@ -230,7 +230,7 @@ impl RecordSummary {
 /// A decoded record: one that the engine has in memory, or one that will be written.
 #[derive(Debug)]
 pub(crate) struct Record<'a> {
-    head: Head,
+    head: RecordHeader,
     brief: RecordSummary,
     payload_at: usize,
     bytes: FoundValue<'a>,
@@ -238,7 +238,11 @@ pub(crate) struct Record<'a> {
 
 impl Record<'static> {
     /// A record with a payload of `payload_bytes`, which `fill` appends.
-    pub(crate) fn build(head: Head, payload_bytes: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Self {
+    pub(crate) fn build(
+        head: RecordHeader,
+        payload_bytes: usize,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) -> Self {
         let mut bytes = head.start(payload_bytes);
         let payload_at = bytes.len();
         fill(&mut bytes);
@@ -252,7 +256,7 @@ impl Record<'static> {
     }
 
     /// A record with this payload.
-    pub(crate) fn new(head: Head, payload: &[u8]) -> Self {
+    pub(crate) fn new(head: RecordHeader, payload: &[u8]) -> Self {
         Self::build(head, payload.len(), |bytes| bytes.extend_from_slice(payload))
     }
 }
@@ -276,7 +280,7 @@ impl<'a> Record<'a> {
         &self.brief
     }
 
-    pub(crate) fn head(&self) -> &Head {
+    pub(crate) fn head(&self) -> &RecordHeader {
         &self.head
     }
 
@@ -317,7 +321,7 @@ impl<'a> Record<'a> {
 
     /// Returns the payload as a reply. A small payload in the engine's memory is copied, which is
     /// cheaper than updating a reference count that is not in the CPU cache.
-    pub(crate) fn reply(&self, copies: &CopyArena) -> Reply {
+    pub(crate) fn reply(&self, copies: &ReplyArena) -> Reply {
         match &self.bytes {
             FoundValue::Small(_) | FoundValue::Lent(_)
                 if self.payload().len() <= COPY_BYTES_MAX =>
@@ -351,13 +355,13 @@ impl<'a> Record<'a> {
     }
 
     /// Returns the same large collection with another header and another object ID.
-    pub(crate) fn with_object(&self, head: Head, object: u64) -> Record<'static> {
+    pub(crate) fn with_object(&self, head: RecordHeader, object: u64) -> Record<'static> {
         let rest = self.payload().get(size_of::<u64>()..).unwrap_or_default();
         Record::new(head, &[&object.to_be_bytes(), rest].concat())
     }
 
     /// Returns a record with the same payload and another header.
-    pub(crate) fn with_head(&self, head: Head) -> Record<'static> {
+    pub(crate) fn with_head(&self, head: RecordHeader) -> Record<'static> {
         Record::new(head, self.payload())
     }
 }
@@ -366,8 +370,8 @@ impl<'a> Record<'a> {
 mod tests {
     use super::*;
 
-    fn head(expire_ms: Option<u64>, encoding: Encoding) -> Head {
-        Head { encoding, expire_ms, ..Head::new(Kind::String, 0x0102) }
+    fn head(expire_ms: Option<u64>, encoding: Encoding) -> RecordHeader {
+        RecordHeader { encoding, expire_ms, ..RecordHeader::new(Kind::String, 0x0102) }
     }
 
     #[test]
@@ -376,7 +380,7 @@ mod tests {
         assert_eq!(plain.as_ref(), b"\x01\x00\0\0\0\0\0\0\x01\x02hi");
         let expiring = Record::new(head(Some(0x0304), Encoding::Raw), b"hi").into_bytes();
         assert_eq!(expiring.as_ref(), b"\x01\x05\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04hi");
-        let spacious = Head { keeps_expiry_space: true, ..head(None, Encoding::Auto) };
+        let spacious = RecordHeader { keeps_expiry_space: true, ..head(None, Encoding::Auto) };
         let bytes = Record::new(spacious, b"hi").into_bytes();
         assert_eq!(bytes.as_ref(), b"\x01\x20\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0hi");
         let record = Record::decode(FoundValue::Lent(&bytes)).unwrap();

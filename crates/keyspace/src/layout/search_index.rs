@@ -1,5 +1,5 @@
 //! Defines a search index (`docs/design/documents.md`), and loads the indexes from their system
-//! records: the arguments of FT.CREATE, and the index's [`State`].
+//! records: the arguments of FT.CREATE, and the index's [`IndexProgress`].
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use quorate_api::search::has_prefix_of;
 use quorate_api::shards::KeySet;
 use quorate_engine::{EngineError, Reader};
 use quorate_json::Path;
-use quorate_search::{Definition, FieldKind, Storage};
+use quorate_search::{Definition, FieldKind, KeyType};
 
 use crate::layout::codec::Decoder;
-use crate::layout::search_state::State;
+use crate::layout::search_state::IndexProgress;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 
@@ -46,7 +46,7 @@ impl Schema {
     pub(crate) fn parse(db: u8, name: &[u8], arguments: &[&[u8]]) -> Result<Self, String> {
         let definition = Definition::parse(arguments).map_err(|error| error.to_string())?;
         let mut paths = Vec::new();
-        if definition.storage() == Storage::Json {
+        if definition.storage() == KeyType::Json {
             for field in definition.fields() {
                 let path = Path::parse(&field.identifier, &mut quorate_json::Budget::default())
                     .map_err(|error| format!("field {}: {error}", field.position + 1))?;
@@ -68,8 +68,8 @@ impl Schema {
     /// Returns the type of the keys that the index covers.
     pub(crate) fn kind(&self) -> Kind {
         match self.definition.storage() {
-            Storage::Hash => Kind::Hash,
-            Storage::Json => Kind::Json,
+            KeyType::Hash => Kind::Hash,
+            KeyType::Json => Kind::Json,
         }
     }
 
@@ -101,7 +101,7 @@ pub(crate) fn decode_slices(bytes: &[u8]) -> Result<Vec<&[u8]>, EngineError> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Index {
     pub(crate) schema: Arc<Schema>,
-    pub(crate) state: State,
+    pub(crate) state: IndexProgress,
 }
 
 impl Index {
@@ -126,7 +126,7 @@ impl Indexes {
         let mut indexes = Self::default();
         for (record_name, arguments) in records {
             let state = reader.get(system_space::index_state_key(&record_name).as_slice())?;
-            let state = state.and_then(|bytes| State::decode(&bytes));
+            let state = state.and_then(|bytes| IndexProgress::decode(&bytes));
             let (state, db) = state.ok_or_else(|| damaged("state of a search index"))?;
             let name = record_name.strip_prefix(database_marker(db).as_slice());
             let name = name.ok_or_else(|| damaged("name of a search index"))?;

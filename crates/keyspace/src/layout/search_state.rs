@@ -36,7 +36,7 @@ const IS_UPGRADING: u8 = 4;
 
 /// The progress of an index's postings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct State {
+pub(crate) struct IndexProgress {
     /// The object ID of the index's records.
     pub(crate) object: u64,
     /// The number of listings of valid documents.
@@ -68,7 +68,7 @@ pub(crate) struct WordTotals {
     pub(crate) length: u64,
 }
 
-impl State {
+impl IndexProgress {
     /// Returns the first key whose listing has cluster format 5, unless the upgrade is complete.
     pub(crate) fn format_5_from(&self) -> Option<&[u8]> {
         if self.words.is_some() { self.upgrade_cursor.as_deref() } else { Some(b"") }

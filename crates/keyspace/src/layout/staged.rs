@@ -8,14 +8,14 @@ use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 
-pub(crate) struct Progress {
+pub(crate) struct StagingProgress {
     pub(crate) pieces: u64,
     pub(crate) timestamp_ms: u64,
     /// The size of a staged request. Zero for a collection, whose record omits the field.
     pub(crate) bytes: u64,
 }
 
-impl Progress {
+impl StagingProgress {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
         let mut decoder = Decoder::new(bytes);
         let numbers = decoder.u64().zip(decoder.u64());
@@ -39,7 +39,7 @@ impl Progress {
 pub(crate) fn bytes_of_requests(reader: &dyn Reader) -> Result<u64, EngineError> {
     let (all, mut sizes) = (system_space::staged_prefix(), Vec::new());
     reader.visit(all.as_slice(), &all.end(), &mut |_, value| {
-        sizes.push(Progress::decode(value).map(|progress| progress.bytes));
+        sizes.push(StagingProgress::decode(value).map(|progress| progress.bytes));
         ControlFlow::Continue(())
     })?;
     sizes.into_iter().sum()

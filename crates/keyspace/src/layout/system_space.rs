@@ -325,14 +325,14 @@ pub(crate) fn index_state_key(name: &[u8]) -> KeyBuf {
     key
 }
 
-/// Key of [`CopyProgress`].
+/// Key of [`RootSyncProgress`].
 pub(crate) fn copied_key() -> KeyBuf {
     kind(COPIED)
 }
 
 /// How far a shard has copied users, functions and settings from the root group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct CopyProgress {
+pub(crate) struct RootSyncProgress {
     /// The number of diffs that the shard has applied.
     pub(crate) copies: u64,
     /// The root group's revision from which the last diff was made.
@@ -341,7 +341,7 @@ pub(crate) struct CopyProgress {
     pub(crate) whole: u64,
 }
 
-impl CopyProgress {
+impl RootSyncProgress {
     pub(crate) fn load(reader: &dyn Reader) -> Result<Self, EngineError> {
         let stored = reader.get(copied_key().as_slice())?;
         let words = stored.map_or(Ok([0; 3]), |stored| numbers(&stored));

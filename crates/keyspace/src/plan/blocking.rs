@@ -8,13 +8,13 @@ use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, command};
 use quorate_engine::EngineError;
 
-use crate::context::awaited::{AwaitedKind, BlockedOn};
-use crate::context::budget::Budget;
+use crate::context::awaited::{AwaitedType, BlockedOn};
+use crate::context::budget::ReadBudget;
 use crate::context::number;
 use crate::context::patience::BlockTimeout;
 use crate::context::reading::ReadContext;
 use crate::keyspace::frozen::ReadSource;
-use crate::keyspace::{Keyspace, Read};
+use crate::keyspace::{Keyspace, ReadOutcome};
 use crate::types::{sorted_set, stream};
 
 /// Returns what this command waits for after it has replied nil, or `None` if the command does not
@@ -24,8 +24,8 @@ pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
         return None;
     }
     let kind = match spec.family {
-        Family::List => AwaitedKind::Elements,
-        Family::SortedSet => AwaitedKind::Members,
+        Family::List => AwaitedType::Elements,
+        Family::SortedSet => AwaitedType::Members,
         Family::Versioned => return None,
         _ => return stream::awaits(spec, args),
     };
@@ -61,7 +61,7 @@ fn is_pop(command: Id) -> bool {
 
 /// What a command adds to one of its keys, if it succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Push {
+pub struct PushEffect {
     /// The argument index of the key.
     pub at: usize,
     /// The maximum number of elements that are added.
@@ -69,14 +69,14 @@ pub struct Push {
     family: Family,
 }
 
-impl Push {
+impl PushEffect {
     /// True if the pushed elements are of the `kind` that a blocked command waits for.
-    pub fn supplies(&self, kind: &AwaitedKind) -> bool {
+    pub fn supplies(&self, kind: &AwaitedType) -> bool {
         self.family
             == match kind {
-                AwaitedKind::Elements => Family::List,
-                AwaitedKind::Members => Family::SortedSet,
-                AwaitedKind::Entries(_) | AwaitedKind::EntriesOrIdle(..) => Family::Stream,
+                AwaitedType::Elements => Family::List,
+                AwaitedType::Members => Family::SortedSet,
+                AwaitedType::Entries(_) | AwaitedType::EntriesOrIdle(..) => Family::Stream,
             }
     }
 }
@@ -114,7 +114,7 @@ fn may_push(command: Id) -> bool {
 
 /// The elements that a command adds for blocked clients, if its arguments show that. For other
 /// commands, such as RENAME, it is known only after they are applied.
-pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
+pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<PushEffect> {
     if !may_push(spec.id) || !spec.arity_fits(args.len()) {
         return None;
     }
@@ -134,7 +134,7 @@ pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
         Id::Zincrby | Id::Xadd => (1, 1),
         _ => (2, 1),
     };
-    Some(Push { at, count: count as u64, family: spec.family })
+    Some(PushEffect { at, count: count as u64, family: spec.family })
 }
 
 /// True if a [push](push_of) to an empty key is certain to add all its elements, unless the key has
@@ -166,7 +166,7 @@ impl Keyspace {
             Ok(true)
         };
         is_pop(spec.id)
-            && self.look_quietly(&Budget::of_one(args.len()), db, are_missing).unwrap_or(false)
+            && self.look_quietly(&ReadBudget::of_one(args.len()), db, are_missing).unwrap_or(false)
     }
 
     /// True if `reply` to a blocked command is WRONGTYPE, and none of its keys has an element for
@@ -215,7 +215,7 @@ impl Keyspace {
     ) -> Result<Option<u64>, EngineError> {
         const RECORDS_MAX: usize = 1024;
         let first = |on: &ReadContext<'_>| stream::first_delivery_ms(on, key, group);
-        self.look_quietly(&Budget::of_one(RECORDS_MAX), db, first)
+        self.look_quietly(&ReadBudget::of_one(RECORDS_MAX), db, first)
     }
 
     /// How many elements of this `kind` there are at `key`, up to `most`. Returns 1 if finding out
@@ -223,31 +223,33 @@ impl Keyspace {
     ///
     /// # Panics
     /// Within an entry.
-    pub fn supply(&self, db: u8, key: &[u8], kind: &AwaitedKind, most: u64) -> u64 {
-        supply(&self.state(&Budget::least()), (db, key), kind, most)
+    pub fn supply(&self, db: u8, key: &[u8], kind: &AwaitedType, most: u64) -> u64 {
+        supply(&self.state(&ReadBudget::least()), (db, key), kind, most)
     }
 
     /// False if a command that waits for this `kind` at `key` would certainly find nothing there.
     ///
     /// # Panics
     /// Outside of an entry.
-    pub fn has_supply_within(&self, db: u8, key: &[u8], kind: &AwaitedKind) -> bool {
-        supply(&self.state_within(&Budget::least()), (db, key), kind, 1) > 0
+    pub fn has_supply_within(&self, db: u8, key: &[u8], kind: &AwaitedType) -> bool {
+        supply(&self.state_within(&ReadBudget::least()), (db, key), kind, 1) > 0
     }
 }
 
-fn supply(state: &ReadSource<'_>, (db, key): (u8, &[u8]), kind: &AwaitedKind, most: u64) -> u64 {
+fn supply(state: &ReadSource<'_>, (db, key): (u8, &[u8]), kind: &AwaitedType, most: u64) -> u64 {
     let counts = match kind {
-        AwaitedKind::Elements => command::spec(Id::Llen),
-        AwaitedKind::Members => command::spec(Id::Zcard),
-        AwaitedKind::Entries(group) | AwaitedKind::EntriesOrIdle(group, _) => {
+        AwaitedType::Elements => command::spec(Id::Llen),
+        AwaitedType::Members => command::spec(Id::Zcard),
+        AwaitedType::Entries(group) | AwaitedType::EntriesOrIdle(group, _) => {
             let supply = |on: &ReadContext<'_>| stream::supply(on, key, group, most);
             return state.look(state.timestamp_ms, db, "", supply).unwrap_or(1);
         }
     };
     let args = OwnedArgs::new([counts.name.as_bytes(), key]);
     match state.read(state.timestamp_ms, db, counts, args.as_args(), |_| ()) {
-        Ok(Read::Reply(Reply::Int(count))) => u64::try_from(count).unwrap_or_default().min(most),
+        Ok(ReadOutcome::Reply(Reply::Int(count))) => {
+            u64::try_from(count).unwrap_or_default().min(most)
+        }
         // The key has another type, or is about to expire.
         Ok(_) => 0,
         Err(_) => 1,
@@ -280,13 +282,13 @@ mod tests {
             blocked_on(call.spec, call.args.as_args())
         };
         let second = BlockTimeout::For(Duration::from_secs(1));
-        let entries = |group: &str| AwaitedKind::Entries(group.as_bytes().into());
+        let entries = |group: &str| AwaitedType::Entries(group.as_bytes().into());
         for (line, patience, kind, most) in [
-            ("BLPOP a b 0", BlockTimeout::Forever, AwaitedKind::Elements, 1),
-            ("BLMOVE a b LEFT LEFT 1", second, AwaitedKind::Elements, 1),
-            ("BLMPOP 1 1 a LEFT", second, AwaitedKind::Elements, 1),
-            ("BLMPOP 0 1 a LEFT COUNT 7", BlockTimeout::Forever, AwaitedKind::Elements, 7),
-            ("BZMPOP 0 1 a MIN COUNT 7", BlockTimeout::Forever, AwaitedKind::Members, 7),
+            ("BLPOP a b 0", BlockTimeout::Forever, AwaitedType::Elements, 1),
+            ("BLMOVE a b LEFT LEFT 1", second, AwaitedType::Elements, 1),
+            ("BLMPOP 1 1 a LEFT", second, AwaitedType::Elements, 1),
+            ("BLMPOP 0 1 a LEFT COUNT 7", BlockTimeout::Forever, AwaitedType::Elements, 7),
+            ("BZMPOP 0 1 a MIN COUNT 7", BlockTimeout::Forever, AwaitedType::Members, 7),
             ("XREAD BLOCK 0 STREAMS a $", BlockTimeout::Forever, entries(""), u64::MAX),
             ("XREADGROUP GROUP g c COUNT 5 BLOCK 1000 STREAMS a >", second, entries("g"), 5),
         ] {
@@ -300,7 +302,8 @@ mod tests {
     /// Executes a blocking pop, and returns the command lines that undo the pop.
     fn pop(play: &mut TestKeyspace, line: &str) -> Vec<String> {
         let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
-        let pop = quorate_api::delivery::Pop::of(0, call.spec, call.args.as_args()).unwrap();
+        let pop =
+            quorate_api::delivery::BlockingPop::of(0, call.spec, call.args.as_args()).unwrap();
         let popped = pop.popped(&play.run(line)).unwrap();
         let line_of = |call: quorate_api::OwnedCall| {
             Vec::from_iter(call.args.as_args().iter_from(0).map(String::from_utf8_lossy)).join(" ")
@@ -355,7 +358,7 @@ mod tests {
             let inverse = pop(&mut play, &line).remove(0);
             play.run(meanwhile);
             play.run(&inverse);
-            let supply = play.keyspace.supply(0, b"s", &AwaitedKind::Entries((*b"g").into()), 9);
+            let supply = play.keyspace.supply(0, b"s", &AwaitedType::Entries((*b"g").into()), 9);
             assert_eq!(supply, new, "{line}, then {meanwhile}");
             let is_pending = play.run("XPENDING s g - + 9") != Reply::Array(Vec::new());
             assert_eq!(is_pending, new != 3, "{line}, then {meanwhile}");
@@ -384,7 +387,7 @@ mod tests {
         let mut play = TestKeyspace::default();
         play.run("XGROUP CREATE s g $ MKSTREAM");
         let supply = |play: &TestKeyspace, most| {
-            play.keyspace.supply(0, b"s", &AwaitedKind::Entries((*b"g").into()), most)
+            play.keyspace.supply(0, b"s", &AwaitedType::Entries((*b"g").into()), most)
         };
         assert_eq!(supply(&play, 1000), 0);
         (1..=200).for_each(|n| drop(play.run(&format!("XADD s {n}-0 f v"))));

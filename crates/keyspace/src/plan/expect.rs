@@ -13,7 +13,7 @@ use crate::keyspace::Keyspace;
 use crate::layout::{slot, space};
 use crate::store::chance::SplitMix;
 use crate::store::hint::{EXPECTED_MAX, PrefetchHint};
-use crate::types::dictionary::LargeMeta;
+use crate::types::dictionary::CollectionMeta;
 use crate::types::{random, sorted_set};
 
 /// A command with its database.
@@ -89,7 +89,7 @@ impl Keyspace {
                     set = self.large(db, args.at(1));
                 }
                 let before = set?;
-                set = Some(LargeMeta { count: before.count.saturating_sub(1), ..before });
+                set = Some(CollectionMeta { count: before.count.saturating_sub(1), ..before });
                 Some((before, SplitMix::new(seed)))
             });
         random::expect(self.engine(), pops);
@@ -129,10 +129,10 @@ impl Keyspace {
     }
 
     /// Returns the collection at `key` if it is large enough for prefetch hints to pay off.
-    fn large(&self, db: u8, key: &[u8]) -> Option<LargeMeta> {
+    fn large(&self, db: u8, key: &[u8]) -> Option<CollectionMeta> {
         let record = self.record_in_memory(db, key)?;
         (record.elements_in_records() >= ELEMENTS_MIN)
-            .then(|| LargeMeta::decode(record.payload()).ok())?
+            .then(|| CollectionMeta::decode(record.payload()).ok())?
     }
 }
 

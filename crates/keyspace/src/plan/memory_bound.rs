@@ -29,7 +29,7 @@ const KEYS_MAX: usize = 8 * 1024;
 
 /// What is known about the sizes of a command's keys at the time when the command will be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sizes {
+pub enum KeySizes {
     /// The command's keys have their current sizes, plus at most this many bytes from earlier
     /// commands.
     GrownBy(u64),
@@ -37,7 +37,7 @@ pub enum Sizes {
     Unknown,
 }
 
-impl Sizes {
+impl KeySizes {
     /// `Unknown` if the command has too many keys to look up on the event loop; otherwise `self`.
     fn of(self, spec: &Spec, args: Args<'_>) -> Self {
         let has_many = args.len() > KEYS_MAX && spec.key_positions(args).nth(KEYS_MAX).is_some();
@@ -86,9 +86,15 @@ impl Keyspace {
     /// # Panics
     /// For a read within an entry.
     #[must_use]
-    pub fn memory_bound(&self, db: u8, spec: &'static Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+    pub fn memory_bound(
+        &self,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+        sizes: KeySizes,
+    ) -> u64 {
         let sizes = sizes.of(spec, args);
-        let is_known = sizes != Sizes::Unknown;
+        let is_known = sizes != KeySizes::Unknown;
         match spec.cost() {
             Cost::ByArguments => 0,
             _ if spec.id == Id::KvUsed => eviction::restoring(args)
@@ -131,7 +137,7 @@ impl Keyspace {
     /// Returns an upper bound for the bytes of long values that a write loads from disk and keeps
     /// until its entry is applied: strings that it changes, and elements that it returns or moves.
     #[must_use]
-    pub fn load_bound(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+    pub fn load_bound(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: KeySizes) -> u64 {
         if spec.cost() == Cost::ByArguments || spec.is_read() {
             return 0;
         }
@@ -145,7 +151,7 @@ impl Keyspace {
         } else {
             0
         };
-        if sizes.of(spec, args) == Sizes::Unknown {
+        if sizes.of(spec, args) == KeySizes::Unknown {
             let values = elements.max(1).saturating_mul(spec.key_positions(args).count() as u64);
             return values.saturating_mul(VALUE_BYTES_MAX as u64);
         }
@@ -161,10 +167,10 @@ impl Keyspace {
     /// Returns an upper bound on the memory for the result that a command builds from its source
     /// keys. It is unknown for a large collection, whose record does not say how long the elements
     /// are.
-    fn copied(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+    fn copied(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: KeySizes) -> u64 {
         // A small collection may become a large one, and a short string a dense HyperLogLog.
         const SMALL_BYTES: u64 = 32 * 1024;
-        let Sizes::GrownBy(added) = sizes else { return UNKNOWN };
+        let KeySizes::GrownBy(added) = sizes else { return UNKNOWN };
         let size = |at| match self.record_in_memory(db, args.at(at)) {
             Some(record) if record.brief().object().is_some() => UNKNOWN,
             Some(record) => SMALL_BYTES + record.payload_len() as u64,
@@ -176,10 +182,10 @@ impl Keyspace {
 
     /// The total size of the documents that a write will copy. Documents that are only on disk are
     /// left to [`Keyspace::load_bound`].
-    fn document_bytes(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+    fn document_bytes(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: KeySizes) -> u64 {
         let size = |at| match sizes {
-            Sizes::Unknown => VALUE_BYTES_MAX,
-            Sizes::GrownBy(_) => {
+            KeySizes::Unknown => VALUE_BYTES_MAX,
+            KeySizes::GrownBy(_) => {
                 self.record_in_memory(db, args.at(at)).map_or(0, |it| it.payload_len())
             }
         };
@@ -188,13 +194,13 @@ impl Keyspace {
 
     /// How much longer a write makes its string because of an offset in its arguments.
     #[must_use]
-    pub fn extension(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+    pub fn extension(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: KeySizes) -> u64 {
         let Some(asked) = length_asked(spec.id, args) else { return 0 };
         // The command will fail for such a length, so it takes no memory.
         if asked > VALUE_BYTES_MAX as u64 + 9 {
             return 0;
         }
-        let record = self.record_in_memory(db, args.at(1)).filter(|_| sizes != Sizes::Unknown);
+        let record = self.record_in_memory(db, args.at(1)).filter(|_| sizes != KeySizes::Unknown);
         asked.saturating_sub(record.map_or(0, |record| record.payload_len() as u64))
     }
 }
@@ -212,7 +218,7 @@ mod tests {
         for (keys, expected) in [(KEYS_MAX - 1, 0), (KEYS_MAX, UNKNOWN)] {
             let args = OwnedArgs::new([vec!["SUNIONSTORE", "d"], vec!["s"; keys]].concat());
             let spec = command::spec(Id::Sunionstore);
-            let bound = play.keyspace.memory_bound(0, spec, args.as_args(), Sizes::GrownBy(0));
+            let bound = play.keyspace.memory_bound(0, spec, args.as_args(), KeySizes::GrownBy(0));
             assert_eq!(bound, expected);
         }
     }
@@ -248,7 +254,7 @@ mod tests {
             let spec = command::lookup(args.as_args().at(0)).unwrap();
             let bound = |sizes| play.keyspace.memory_bound(0, spec, args.as_args(), sizes);
             assert_eq!(
-                [Sizes::GrownBy(7), Sizes::Unknown].map(bound),
+                [KeySizes::GrownBy(7), KeySizes::Unknown].map(bound),
                 [now, after_a_rename],
                 "{line}"
             );

@@ -10,7 +10,7 @@ use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, OwnedCall, Repl
 use crate::context::patience::BlockTimeout;
 use crate::plan::blocking::blocked_on;
 use crate::store::changes::DbKey;
-use crate::versioned::{AwaitedChanges, VERSIONED_KEYS};
+use crate::versioned::{ChangesCursor, VERSIONED_KEYS};
 
 /// The ID that means the last entry.
 const LAST: &[u8] = b"$";
@@ -20,21 +20,21 @@ const BEFORE_ALL: &[u8] = b"0-0";
 
 /// A blocking command that only reads.
 #[derive(Debug)]
-pub struct RepeatedRead {
+pub struct BlockingRead {
     /// The read without BLOCK, so that it replies immediately.
     pub call: OwnedCall,
     /// How long the read is repeated before it times out.
     pub patience: BlockTimeout,
     /// Set if the command reads versioned keys instead of streams.
-    changes: Option<AwaitedChanges>,
+    changes: Option<ChangesCursor>,
 }
 
-impl RepeatedRead {
+impl BlockingRead {
     /// Returns `None` unless `call` is an XREAD or VKV.CHANGES with BLOCK.
     #[inline]
     pub fn of(call: &Call<'_>) -> Option<Self> {
         let Call { spec, db, args, consistency, .. } = *call;
-        let changes = AwaitedChanges::of(spec, args);
+        let changes = ChangesCursor::of(spec, args);
         let (patience, args) = match &changes {
             Some(changes) => (changes.patience, changes.args()),
             None if spec.id != CommandId::Xread => return None,
@@ -63,12 +63,12 @@ impl RepeatedRead {
 
     /// True if the last read left changes unread, so the next one need not wait.
     pub fn is_behind(&self) -> bool {
-        self.changes.as_ref().is_some_and(AwaitedChanges::is_behind)
+        self.changes.as_ref().is_some_and(ChangesCursor::is_behind)
     }
 
     /// The reply when the wait times out.
     pub fn nothing(&self) -> Reply {
-        self.changes.as_ref().map_or(Reply::NilArray, AwaitedChanges::nothing)
+        self.changes.as_ref().map_or(Reply::NilArray, ChangesCursor::nothing)
     }
 
     /// The reads that resolve each `$`, to be run first as one transaction. Usually there are none.
@@ -78,7 +78,7 @@ impl RepeatedRead {
         wanted.map(|(_, key)| last_entry(call.db, call.args.at(key))).collect()
     }
 
-    /// Substitutes the IDs in the replies to [`RepeatedRead::questions`] for each `$`.
+    /// Substitutes the IDs in the replies to [`BlockingRead::questions`] for each `$`.
     ///
     /// # Errors
     /// Returns a reply that contains no ID. That reply becomes the command's reply.

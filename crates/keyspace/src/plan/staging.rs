@@ -26,7 +26,7 @@ use crate::keyspace::Keyspace;
 use crate::layout::record::Record;
 use crate::layout::revision::EntryContext;
 use crate::layout::space;
-use crate::plan::staging::pieces::PieceSplitter;
+use crate::plan::staging::pieces::CommandSplitter;
 use crate::system::staging;
 use crate::types::gathered::too_large;
 use crate::types::sorted_set;
@@ -40,7 +40,7 @@ const ELEMENT_BYTES: u64 = 160;
 #[derive(Debug)]
 pub enum PlanResult {
     /// The command can be staged.
-    Plan(Box<Plan>),
+    Plan(Box<StagingPlan>),
     /// The command must be executed without staging, or planning was cancelled.
     AsItIs,
     /// The command would fail or change nothing, so executing it without staging needs no memory.
@@ -51,7 +51,7 @@ pub enum PlanResult {
 
 /// The commands that have the effect of one large command.
 #[derive(Debug)]
-pub struct Plan {
+pub struct StagingPlan {
     /// The arguments of each STAGE.PUT, in order.
     pub pieces: VecDeque<OwnedArgs>,
     /// The arguments of STAGE.PUBLISH.
@@ -128,9 +128,9 @@ impl Keyspace {
         records.any(|record| record.revision() > revision)
     }
 
-    /// Returns a job for another thread that computes the [`Plan`] of a command on the current
-    /// state. `object` comes from STAGE.BEGIN. The job uses at most `bytes_max` of memory, and
-    /// `cancelled` ends it early.
+    /// Returns a job for another thread that computes the [`StagingPlan`] of a command on the
+    /// current state. `object` comes from STAGE.BEGIN. The job uses at most `bytes_max` of memory,
+    /// and `cancelled` ends it early.
     ///
     /// # Panics
     /// Within an entry.
@@ -146,7 +146,7 @@ impl Keyspace {
         // twice as much in the pieces.
         let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { bytes_max / 3 };
         let splitter =
-            Arc::new(Mutex::new(PieceSplitter::new(object, bytes_max - gathered_bytes_max)));
+            Arc::new(Mutex::new(CommandSplitter::new(object, bytes_max - gathered_bytes_max)));
         let pieces = into_pieces(tried_object(self), Arc::clone(&splitter));
         let view = CancellableView { view: self.view(), cancelled };
         let dry_run = self.dry_run_on(Box::new(view), Some(pieces));
@@ -175,7 +175,7 @@ fn tried_object(keyspace: &Keyspace) -> u64 {
 }
 
 /// Diverts the elements of `object` to `splitter`, with the object's prefix cut off their keys.
-fn into_pieces(object: u64, splitter: Arc<Mutex<PieceSplitter>>) -> RangeRedirect {
+fn into_pieces(object: u64, splitter: Arc<Mutex<CommandSplitter>>) -> RangeRedirect {
     let all = space::sub(object, b"");
     let head = all.as_slice().len();
     let take = move |key: &[u8], value: &[u8]| {
@@ -188,7 +188,7 @@ fn into_pieces(object: u64, splitter: Arc<Mutex<PieceSplitter>>) -> RangeRedirec
 
 fn plan(
     keyspace: &mut Keyspace,
-    splitter: &Mutex<PieceSplitter>,
+    splitter: &Mutex<CommandSplitter>,
     object: u64,
     (db, spec, args): (u8, &'static Spec, Args<'_>),
 ) -> Result<PlanResult, EngineError> {
@@ -233,7 +233,7 @@ fn plan(
         keys.as_bytes(),
     ];
     let publish = OwnedArgs::new(words.into_iter().chain(sources(spec, args)));
-    Ok(PlanResult::Plan(Box::new(Plan { pieces, publish, reply })))
+    Ok(PlanResult::Plan(Box::new(StagingPlan { pieces, publish, reply })))
 }
 
 /// A view that returns [`DeferReason::Cancelled`] once the result is not needed any more. It keeps

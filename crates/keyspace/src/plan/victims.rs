@@ -20,7 +20,7 @@ use crate::layout::space;
 use crate::plan::victims::candidates::{Candidates, Fraction, SampledKeys, next_to_expire};
 use crate::search::postings_bytes;
 use crate::store::chance::SplitMix;
-use crate::store::eviction::Eviction;
+use crate::store::eviction::EvictionState;
 use crate::store::usage::KeyHash;
 
 /// The maximum number of keys evicted at once, and the maximum size of their names, so that they
@@ -72,7 +72,7 @@ impl FrozenView {
 /// Keys that the policy allows to evict.
 struct Sample<'a, 'r> {
     on: &'a ReadContext<'r>,
-    eviction: &'a Eviction,
+    eviction: &'a EvictionState,
     chance: SplitMix,
     /// Coldness, a random tie-breaker, database and name of each key. A key may have been drawn
     /// twice.

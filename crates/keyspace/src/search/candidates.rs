@@ -8,7 +8,7 @@ use quorate_search::{Plan, WORDS_POSITION, WordTerms};
 use crate::context::reading::ReadContext;
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
-use crate::layout::search_state::{OVERSIZED_TERM, State, term};
+use crate::layout::search_state::{IndexProgress, OVERSIZED_TERM, term};
 use crate::layout::space::{self, KeyBuf};
 
 /// The memory for one list of candidates. A search with more candidates scans instead.
@@ -72,7 +72,7 @@ pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
 /// postings cannot narrow the search enough.
 pub(super) fn of_plan(
     on: &ReadContext<'_>,
-    state: &State,
+    state: &IndexProgress,
     plan: &Plan,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
     if *plan == Plan::Scan {
@@ -80,12 +80,12 @@ pub(super) fn of_plan(
     }
     // No statistics show which operand of an intersection is the most selective. With a growing
     // limit, the work for each operand is proportional to the size of the smallest operand.
-    let mut list = List::new(on, state, BYTES_MIN);
+    let mut list = CandidateList::new(on, state, BYTES_MIN);
     while !list.add_plan(plan)? {
         if list.bytes_max >= BYTES_MAX {
             return Ok(None);
         }
-        list = List::new(on, state, 4 * list.bytes_max);
+        list = CandidateList::new(on, state, 4 * list.bytes_max);
     }
     Ok(Some(list.into_distinct()))
 }
@@ -94,9 +94,9 @@ pub(super) fn of_plan(
 /// oversized documents. The keys are sorted and distinct. The result is `None` for too many keys.
 pub(super) fn unsettled(
     on: &ReadContext<'_>,
-    state: &State,
+    state: &IndexProgress,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
-    let mut list = List::new(on, state, BYTES_MAX);
+    let mut list = CandidateList::new(on, state, BYTES_MAX);
     let oversized = state.posting_key(OVERSIZED_TERM, b"");
     let fits = list.add_postings(&oversized, &oversized.end())? && list.add_queue()?;
     Ok(fits.then(|| list.into_distinct()))
@@ -137,10 +137,10 @@ pub(super) fn unsettled_or_expired(
 /// Returns the keys at the start of the queue: `count` keys, or fewer if the keys are long.
 pub(super) fn first_queued(
     on: &ReadContext<'_>,
-    state: &State,
+    state: &IndexProgress,
     count: usize,
 ) -> Result<Vec<Vec<u8>>, EngineError> {
-    let mut list = List::new(on, state, count * SHORT_CANDIDATE_BYTES);
+    let mut list = CandidateList::new(on, state, count * SHORT_CANDIDATE_BYTES);
     list.add_queue()?;
     list.keys.truncate(count);
     Ok(list.keys)
@@ -149,10 +149,10 @@ pub(super) fn first_queued(
 /// Returns up to `count` keys whose words are not indexed because the document is too large.
 pub(super) fn first_oversized(
     on: &ReadContext<'_>,
-    state: &State,
+    state: &IndexProgress,
     count: usize,
 ) -> Result<Vec<Vec<u8>>, EngineError> {
-    let mut list = List::new(on, state, count * SHORT_CANDIDATE_BYTES);
+    let mut list = CandidateList::new(on, state, count * SHORT_CANDIDATE_BYTES);
     let texts = WordTerms::oversized().terms.into_iter().map(|it| term(WORDS_POSITION, &it));
     for term in texts.chain([OVERSIZED_TERM.to_vec()]) {
         let start = state.posting_key(&term, b"");
@@ -165,23 +165,23 @@ pub(super) fn first_oversized(
 /// Returns the distinct keys whose postings are outdated, or `None` if there are too many.
 pub(super) fn queued(
     on: &ReadContext<'_>,
-    state: &State,
+    state: &IndexProgress,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
-    let mut list = List::new(on, state, BYTES_MAX);
+    let mut list = CandidateList::new(on, state, BYTES_MAX);
     Ok(list.add_queue()?.then(|| list.into_distinct()))
 }
 
 /// A list of candidates. Each method that adds keys returns false if the keys exceed `bytes_max`.
-struct List<'a> {
+struct CandidateList<'a> {
     on: &'a ReadContext<'a>,
-    state: &'a State,
+    state: &'a IndexProgress,
     keys: Vec<Vec<u8>>,
     bytes: usize,
     bytes_max: usize,
 }
 
-impl<'a> List<'a> {
-    fn new(on: &'a ReadContext<'a>, state: &'a State, bytes_max: usize) -> Self {
+impl<'a> CandidateList<'a> {
+    fn new(on: &'a ReadContext<'a>, state: &'a IndexProgress, bytes_max: usize) -> Self {
         Self { on, state, keys: Vec::new(), bytes: 0, bytes_max }
     }
 

@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 
 use quorate_api::{CommandId, Kind, OwnedArgs, Reply, encoded};
 use quorate_json::{self as json, Number, Path, PrintOptions};
-use quorate_search::{Content, Row, Search};
+use quorate_search::{Content, Row, SearchRequest};
 
 use super::document::hash_field;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
-use crate::types::dictionary::{self, Dictionary};
+use crate::types::dictionary::{self, CollectionView};
 use crate::types::hash::{self, expiry::ExpiredFields};
 use crate::types::json::work::in_read;
 
 /// Where a returned field gets its value.
-enum Source<'a> {
+enum FieldSource<'a> {
     Distance,
     HashField(&'a [u8]),
     Path(Path),
@@ -27,14 +27,14 @@ pub(super) struct Projection<'a> {
     on: &'a ReadContext<'a>,
     content: &'a Content,
     /// Each field's name in the reply, with its source.
-    fields: Vec<(&'a [u8], Source<'a>)>,
+    fields: Vec<(&'a [u8], FieldSource<'a>)>,
 }
 
 impl<'a> Projection<'a> {
     pub(super) fn new(
         on: &'a ReadContext<'a>,
         schema: &'a Schema,
-        search: &'a Search<'_>,
+        search: &'a SearchRequest<'_>,
     ) -> Result<Self, EarlyExit> {
         let is_json = schema.kind() == Kind::Json;
         // As in Redis, the distance and the sort field precede the other fields.
@@ -55,11 +55,11 @@ impl<'a> Projection<'a> {
             let field = schema.definition.field(identifier);
             let location = field.map_or(identifier, |field| &field.identifier);
             let source = if Some(identifier) == search.distance_name() {
-                Source::Distance
+                FieldSource::Distance
             } else if !is_json {
-                Source::HashField(location)
+                FieldSource::HashField(location)
             } else if field.is_some() || location.starts_with(b"$") {
-                Source::Path(in_read(on, |budget| Ok(Path::parse(location, budget)?))?)
+                FieldSource::Path(in_read(on, |budget| Ok(Path::parse(location, budget)?))?)
             } else {
                 continue;
             };
@@ -96,20 +96,20 @@ impl<'a> Projection<'a> {
 
     fn value(
         &self,
-        source: &Source<'_>,
+        source: &FieldSource<'_>,
         row: &Row,
         record: &Record<'_>,
     ) -> Result<Option<Reply>, EarlyExit> {
         match source {
-            Source::Distance => {
+            FieldSource::Distance => {
                 Ok(row.distance.map(|distance| Reply::Bulk(quorate_api::double(distance).into())))
             }
-            Source::HashField(name) => {
-                let fields = Dictionary::of(self.on.reader, record)?;
+            FieldSource::HashField(name) => {
+                let fields = CollectionView::of(self.on.reader, record)?;
                 let found = hash_field(&fields, Some(&ExpiredFields::of(self.on, record)), name)?;
                 Ok(found.map(|value| dictionary::reply(&value, self.on.copies)))
             }
-            Source::Path(path) => {
+            FieldSource::Path(path) => {
                 let root = json::Value::from_trusted(record.payload());
                 let found = in_read(self.on, |budget| Ok(path.first(root, budget)?))?;
                 found.map(|value| self.json_reply(value)).transpose()
@@ -118,7 +118,7 @@ impl<'a> Projection<'a> {
     }
 
     /// Returns a scalar as plain text, and a container as JSON.
-    fn json_reply(&self, value: json::Value<'_>) -> Outcome {
+    fn json_reply(&self, value: json::Value<'_>) -> CommandResult {
         self.on.budgeted.spend_bytes(0, value.as_bytes().len())?;
         let text: Vec<u8> = match value.content() {
             json::Content::Null => return Ok(Reply::Nil),

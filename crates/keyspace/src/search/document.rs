@@ -9,7 +9,7 @@ use quorate_search::{Document, Error, ErrorKind, Field, Interrupt, Value, Values
 
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
-use crate::types::dictionary::Dictionary;
+use crate::types::dictionary::CollectionView;
 use crate::types::hash::expiry::ExpiredFields;
 
 /// Lookups are counted in the units of [`json::Budget`]: a visit to a value, or this many bytes.
@@ -20,20 +20,20 @@ const RECORD_UNITS: u64 = 64;
 /// A stored document whose lookups have a work limit.
 pub(super) struct StoredDocument<'a> {
     schema: &'a Schema,
-    source: Source<'a>,
+    source: DocumentData<'a>,
     records_max: u64,
     units: Cell<u64>,
     /// The engine's error, which cannot pass through the evaluator.
     failure: Cell<Option<EngineError>>,
 }
 
-enum Source<'a> {
+enum DocumentData<'a> {
     Json(json::Value<'a>),
-    Hash(Hash<'a>),
+    Hash(HashDocument<'a>),
 }
 
-struct Hash<'a> {
-    fields: Dictionary<'a>,
+struct HashDocument<'a> {
+    fields: CollectionView<'a>,
     expired: Option<ExpiredFields<'a>>,
     /// The values that have been read, by the field's position in the schema.
     values: Vec<OnceCell<Option<FoundValue<'a>>>>,
@@ -50,10 +50,14 @@ impl<'a> StoredDocument<'a> {
     ) -> Result<Self, EngineError> {
         let count = schema.definition.fields().len();
         let source = if record.kind() == Kind::Json {
-            Source::Json(json::Value::from_trusted(record.payload()))
+            DocumentData::Json(json::Value::from_trusted(record.payload()))
         } else {
             let values = (0..count).map(|_| OnceCell::new()).collect();
-            Source::Hash(Hash { fields: Dictionary::of(reader, record)?, expired, values })
+            DocumentData::Hash(HashDocument {
+                fields: CollectionView::of(reader, record)?,
+                expired,
+                values,
+            })
         };
         let units = Cell::new(count as u64);
         Ok(Self { schema, source, records_max, units, failure: Cell::new(None) })
@@ -78,7 +82,11 @@ impl<'a> StoredDocument<'a> {
         units_max.checked_sub(self.units.get()).ok_or_else(Error::budget)
     }
 
-    fn hash_values<'s>(&self, hash: &'s Hash<'a>, field: &Field) -> Result<Values<'s>, Error> {
+    fn hash_values<'s>(
+        &self,
+        hash: &'s HashDocument<'a>,
+        field: &Field,
+    ) -> Result<Values<'s>, Error> {
         let cell = hash.values.get(field.position).expect("the field belongs to the schema");
         let found = match cell.get() {
             Some(found) => found,
@@ -116,8 +124,8 @@ impl<'a> StoredDocument<'a> {
 impl Document for StoredDocument<'_> {
     fn values(&self, field: &Field) -> Result<Values<'_>, Error> {
         match &self.source {
-            Source::Hash(hash) => self.hash_values(hash, field),
-            Source::Json(root) => {
+            DocumentData::Hash(hash) => self.hash_values(hash, field),
+            DocumentData::Json(root) => {
                 let path = self.schema.paths.get(field.position).expect("each field has a path");
                 self.json_values(*root, path)
             }
@@ -127,7 +135,7 @@ impl Document for StoredDocument<'_> {
 
 /// Returns the value of a hash field that exists and has not `expired`.
 pub(super) fn hash_field<'a>(
-    fields: &Dictionary<'a>,
+    fields: &CollectionView<'a>,
     expired: Option<&ExpiredFields<'_>>,
     name: &[u8],
 ) -> Result<Option<FoundValue<'a>>, EngineError> {

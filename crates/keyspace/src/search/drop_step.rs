@@ -13,9 +13,9 @@ pub(super) const MARKER: &[u8] = b"\0STEP";
 
 /// The position at which a step starts. The default value is the position of the first step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DropStep(Vec<u8>);
+pub struct DropCursor(Vec<u8>);
 
-impl DropStep {
+impl DropCursor {
     /// Returns whether a command is an FT.DROPINDEX that can run in steps on `keyspace`.
     #[inline]
     #[must_use]

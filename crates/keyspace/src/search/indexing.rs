@@ -9,7 +9,7 @@ use quorate_engine::EngineError;
 use super::candidates;
 use super::listing::{DocumentTerms, IndexResult};
 use crate::layout::search_index::Index;
-use crate::layout::search_state::{State, WORDS_FORMAT, WordTotals};
+use crate::layout::search_state::{IndexProgress, WORDS_FORMAT, WordTotals};
 use crate::store::meter::records_in;
 use crate::store::{Store, first_keys};
 
@@ -34,7 +34,7 @@ pub struct IndexingLimits {
 impl IndexingLimits {
     /// Returns the scan that a step may continue in an index. The initial scan comes first, because
     /// searches cannot use any postings without it.
-    fn scan_of(self, state: &State, format: u64) -> Option<Scan> {
+    fn scan_of(self, state: &IndexProgress, format: u64) -> Option<Scan> {
         let needs_upgrade = format >= WORDS_FORMAT && state.format_5_from().is_some();
         match state.scan_cursor {
             _ if self.is_full => None,
@@ -54,7 +54,7 @@ enum Scan {
 }
 
 impl Scan {
-    fn cursor(self, state: &mut State) -> &mut Option<Bytes> {
+    fn cursor(self, state: &mut IndexProgress) -> &mut Option<Bytes> {
         match self {
             Self::Initial => &mut state.scan_cursor,
             Self::Upgrade => &mut state.upgrade_cursor,
@@ -63,7 +63,7 @@ impl Scan {
 }
 
 /// Returns whether a step within `limits` has work in an index with this `state`.
-pub(crate) fn has_work(store: &Store, state: &State, limits: IndexingLimits) -> bool {
+pub(crate) fn has_work(store: &Store, state: &IndexProgress, limits: IndexingLimits) -> bool {
     !state.is_foreign && (state.has_queue || limits.scan_of(state, store.format()).is_some())
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn update(
         // The queue frees memory and a scan makes searches fast, so neither may starve.
         let has_scan = index.state.scan_cursor.is_some() || index.state.upgrade_cursor.is_some();
         let for_scan = if has_scan { scan_max.min(budget / 2) } else { 0 };
-        let mut step = Step { store, index, budget: budget - for_scan, is_full };
+        let mut step = Indexer { store, index, budget: budget - for_scan, is_full };
         step.drain_queue()?;
         step.budget += for_scan;
         let beyond_scan = step.budget.saturating_sub(scan_max);
@@ -108,14 +108,14 @@ pub(crate) fn update(
     Ok(())
 }
 
-struct Step<'a> {
+struct Indexer<'a> {
     store: &'a mut Store,
     index: Index,
     budget: u64,
     is_full: bool,
 }
 
-impl Step<'_> {
+impl Indexer<'_> {
     fn continue_scan(&mut self, scan: Scan) -> Result<(), EngineError> {
         let physical = self.store.system.databases.get().row(self.index.schema.db).physical;
         while self.budget > 0

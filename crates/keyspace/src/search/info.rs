@@ -3,14 +3,14 @@
 use quorate_api::Reply;
 use quorate_api::search::{Request, unknown_index};
 use quorate_engine::EngineError;
-use quorate_search::{Algorithm, Element, Field, FieldKind, Metric, Sortable, Storage};
+use quorate_search::{Algorithm, ElementType, Field, FieldKind, KeyType, Metric, Sortable};
 
 use super::listing::{DocumentTerms, IndexResult};
 use super::{candidates, find};
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, wrong_arity};
 use crate::layout::search_index::Index;
-use crate::layout::search_state::{State, WORDS_FORMAT};
+use crate::layout::search_state::{IndexProgress, WORDS_FORMAT};
 use crate::layout::system_space::cluster_format;
 
 type Properties = Vec<(&'static str, Reply)>;
@@ -23,7 +23,7 @@ const UNUSED_STATISTICS: &str = "max_doc_id num_terms num_records inverted_sz_mb
     offsets_per_term_avg offset_bits_per_record_avg";
 
 /// `FT._LIST`: returns the indexes whose keys the user may read.
-pub(super) fn list(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn list(on: &ReadContext<'_>, request: &Request<'_>) -> CommandResult {
     if !request.arguments.is_empty() {
         return Ok(wrong_arity(on.name));
     }
@@ -38,7 +38,7 @@ pub(super) fn list(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
 }
 
 /// FT.INFO index.
-pub(super) fn info(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn info(on: &ReadContext<'_>, request: &Request<'_>) -> CommandResult {
     if request.arguments.len() != 1 {
         return Ok(wrong_arity(on.name));
     }
@@ -48,10 +48,10 @@ pub(super) fn info(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
     let current = current_counts(on, index)?;
     // An upgrade does not count, because it can pause, and programs wait for `indexing` to be 0.
     let is_indexing = current.is_none() || index.state.scan_cursor.is_some();
-    let State { documents, failures, .. } = *current.as_ref().unwrap_or(&index.state);
+    let IndexProgress { documents, failures, .. } = *current.as_ref().unwrap_or(&index.state);
     // The number of keys under the prefixes is unknown, so the progress is a lower bound.
     let percent = if is_indexing { (100 * documents / (on.row().keys + 1)).min(99) } else { 100 };
-    let key_type = if definition.storage() == Storage::Json { "JSON" } else { "HASH" };
+    let key_type = if definition.storage() == KeyType::Json { "JSON" } else { "HASH" };
     let prefixes = definition.prefixes().iter().map(|prefix| Reply::bulk(prefix)).collect();
     let scope = vec![
         ("key_type", text(key_type)),
@@ -83,9 +83,12 @@ pub(super) fn info(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
 }
 
 /// Returns the state with counts that include the queued keys, or `None` if the queue is too long.
-fn current_counts(on: &ReadContext<'_>, index: &Index) -> Result<Option<State>, EngineError> {
+fn current_counts(
+    on: &ReadContext<'_>,
+    index: &Index,
+) -> Result<Option<IndexProgress>, EngineError> {
     // The counts do not depend on the words, which would cost the most work.
-    let mut state = State { words: None, ..index.state.clone() };
+    let mut state = IndexProgress { words: None, ..index.state.clone() };
     let Some(keys) = candidates::queued(on, &state)? else { return Ok(None) };
     for key in keys {
         let old = DocumentTerms::load(on.reader, &state, &key)?;
@@ -150,7 +153,10 @@ fn type_properties(kind: FieldKind) -> Properties {
     let mut properties = vec![
         ("type", text("VECTOR")),
         ("algorithm", text(if vector.algorithm == Algorithm::Flat { "FLAT" } else { "HNSW" })),
-        ("data_type", text(if vector.element == Element::Float32 { "FLOAT32" } else { "FLOAT64" })),
+        (
+            "data_type",
+            text(if vector.element == ElementType::Float32 { "FLOAT32" } else { "FLOAT64" }),
+        ),
         ("dim", int(vector.dimension)),
         ("distance_metric", text(metric)),
     ];

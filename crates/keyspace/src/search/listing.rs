@@ -10,7 +10,7 @@ use crate::context::reading::ReadContext;
 use crate::layout::codec::put_slice;
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema, decode_slices};
-use crate::layout::search_state::{OVERSIZED_TERM, State, term};
+use crate::layout::search_state::{IndexProgress, OVERSIZED_TERM, term};
 use crate::layout::space::damaged;
 
 /// The work of indexing one document, in records. Indexing runs on the event loop.
@@ -126,7 +126,7 @@ impl IndexResult {
 impl DocumentTerms {
     pub(super) fn load(
         reader: &dyn Reader,
-        state: &State,
+        state: &IndexProgress,
         key: &[u8],
     ) -> Result<Option<Self>, EngineError> {
         let Some(bytes) = reader.get(state.listing_key(key).as_slice())? else { return Ok(None) };
@@ -162,7 +162,7 @@ impl DocumentTerms {
     }
 
     /// Updates the totals in `state` for a listing that changes from `old` to `new`.
-    pub(super) fn recount(state: &mut State, old: Option<&Self>, new: Option<&Self>) {
+    pub(super) fn recount(state: &mut IndexProgress, old: Option<&Self>, new: Option<&Self>) {
         let add = |total: &mut u64, change: i64| {
             *total = total.checked_add_signed(change).expect("every listing is counted");
         };

@@ -16,11 +16,11 @@ use super::document::StoredDocument;
 use super::drop_step::{MARKER, STEP_FORMAT};
 use super::{authorize, candidates, find};
 use crate::context::applying::WriteContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::codec::put_slice;
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
-use crate::layout::search_state::{State, WORDS_FORMAT, WordTotals};
+use crate::layout::search_state::{IndexProgress, WORDS_FORMAT, WordTotals};
 use crate::layout::system_space;
 
 /// A key counts once more towards [`DROPPED_KEYS_MAX`] for each multiple of this length.
@@ -33,7 +33,7 @@ const STEP_BYTES: usize = 8 * 1024 * 1024;
 const STEP_RECORDS: u64 = 32 * 1024;
 
 /// FT.CREATE index [option ...] SCHEMA field [field ...].
-pub(super) fn create(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn create(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let request = Request::parse(args);
     let (name, arguments) = request.arguments.split_first().ok_or_else(Reply::syntax)?;
     let is_current = on.store.format() >= WORDS_FORMAT;
@@ -56,11 +56,11 @@ pub(super) fn create(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         put_slice(&mut record, argument);
     }
     on.store.put(system_space::index_schema_key(&schema.record_name).as_slice(), record.into())?;
-    let state = State {
+    let state = IndexProgress {
         object: on.revision,
         scan_cursor: Some(Bytes::new()),
         words: is_current.then(WordTotals::default),
-        ..State::default()
+        ..IndexProgress::default()
     };
     on.store.put_index(Index { schema: Arc::new(schema), state })?;
     Ok(Reply::Ok)
@@ -107,16 +107,16 @@ fn overlaps_too_often(indexes: &[Index], new: &Schema) -> bool {
     })
 }
 
-/// FT.DROPINDEX index \[DD\], or one [step](super::DropStep) of that command. Only the last step
+/// FT.DROPINDEX index \[DD\], or one [step](super::DropCursor) of that command. Only the last step
 /// drops the index. Earlier steps reply with the next position: the index's object ID and a key.
-pub(super) fn drop_index(on: &mut WriteContext<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn drop_index(on: &mut WriteContext<'_>, request: &Request<'_>) -> CommandResult {
     let index = find(on.store.indexes(), on.db, request)?.ok_or_else(unknown_index)?;
     let schema = Arc::clone(&index.schema);
     let object = index.state.object.to_be_bytes();
     let is_dd = |option: &[u8]| option.eq_ignore_ascii_case(b"DD");
-    let Documents { keys, next } = match request.arguments.as_slice() {
+    let DeleteBatch { keys, next } = match request.arguments.as_slice() {
         // Some versions of redis-py send an empty argument to keep the documents.
-        [_] | [_, b""] => Documents::default(),
+        [_] | [_, b""] => DeleteBatch::default(),
         [_, option] if is_dd(option) => documents(on, &schema, None)?,
         [_, option, MARKER, position] if is_dd(option) && on.store.format() >= STEP_FORMAT => {
             let start = match position.strip_prefix(&object) {
@@ -143,7 +143,7 @@ pub(super) fn drop_index(on: &mut WriteContext<'_>, request: &Request<'_>) -> Ou
 
 /// The documents that one command deletes.
 #[derive(Default)]
-struct Documents {
+struct DeleteBatch {
     keys: Vec<Vec<u8>>,
     /// The key at which the next step starts, if the scan is incomplete.
     next: Option<Vec<u8>>,
@@ -155,7 +155,7 @@ fn documents(
     on: &WriteContext<'_>,
     schema: &Schema,
     step_start: Option<&[u8]>,
-) -> Result<Documents, EarlyExit> {
+) -> Result<DeleteBatch, EarlyExit> {
     let physical = on.store.system.databases.get().row(schema.db).physical;
     let engine = on.store.engine();
     let mut keys = Vec::new();
@@ -165,14 +165,14 @@ fn documents(
     let mut records_left = SEARCH_RECORDS_MAX;
     while visited <= DROPPED_KEYS_MAX {
         let batch = candidates::scan_from(engine, physical, schema, &start)?;
-        let Some((last, _)) = batch.last() else { return Ok(Documents { keys, next: None }) };
+        let Some((last, _)) = batch.last() else { return Ok(DeleteBatch { keys, next: None }) };
         start = candidates::successor(last);
         for (key, record) in batch {
             let is_step_full = visited >= STEP_KEYS
                 || bytes >= STEP_BYTES
                 || SEARCH_RECORDS_MAX - records_left >= STEP_RECORDS;
             if step_start.is_some() && is_step_full {
-                return Ok(Documents { keys, next: Some(key) });
+                return Ok(DeleteBatch { keys, next: Some(key) });
             }
             visited += 1 + key.len() / DROPPED_KEY_BYTES;
             bytes += record.payload().len();

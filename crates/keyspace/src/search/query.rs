@@ -6,20 +6,20 @@ use quorate_api::limits::SEARCH_RECORDS_MAX;
 use quorate_api::search::{Request, no_such_index, timed_out};
 use quorate_api::{Args, CommandId, Reply, Spec};
 use quorate_engine::{DeferReason, EngineError};
-use quorate_search::{Document, Error, ErrorKind, Search, WorkBudget};
+use quorate_search::{Document, Error, ErrorKind, SearchRequest, WorkBudget};
 
 use super::content::Projection;
 use super::document::StoredDocument;
 use super::{find, statistics, traversal};
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
 use crate::types::hash::expiry::ExpiredFields;
 
 /// Returns the TIMEOUT of a request with these `commands`. A transaction has the sum of its
 /// timeouts, if each of its searches has one. The keyspace has no clock, so the caller enforces the
-/// timeout through [`Budget::interrupted_by`](crate::Budget::interrupted_by).
+/// timeout through [`ReadBudget::interrupted_by`](crate::ReadBudget::interrupted_by).
 #[must_use]
 pub fn search_timeout(commands: &mut dyn Iterator<Item = (&Spec, Args<'_>)>) -> Option<Duration> {
     let mut total = Duration::ZERO;
@@ -31,10 +31,11 @@ pub fn search_timeout(commands: &mut dyn Iterator<Item = (&Spec, Args<'_>)>) -> 
 }
 
 /// FT.SEARCH index query [option ...].
-pub(super) fn search(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn search(on: &ReadContext<'_>, request: &Request<'_>) -> CommandResult {
     let index = find(&on.databases.indexes, on.db, request)?.ok_or_else(no_such_index)?;
     let arguments = request.arguments.get(1..).unwrap_or_default();
-    let search = Search::parse(&index.schema.definition, arguments).map_err(|it| stop(&it))?;
+    let search =
+        SearchRequest::parse(&index.schema.definition, arguments).map_err(|it| stop(&it))?;
     let is_final = on.budgeted.restrict(SEARCH_RECORDS_MAX);
     match execute(on, index, &search) {
         Err(EarlyExit::Engine(EngineError::Deferred(DeferReason::OverBudget)))
@@ -54,7 +55,7 @@ fn stop(error: &Error) -> EarlyExit {
     }
 }
 
-fn execute(on: &ReadContext<'_>, index: &Index, search: &Search<'_>) -> Outcome {
+fn execute(on: &ReadContext<'_>, index: &Index, search: &SearchRequest<'_>) -> CommandResult {
     let projection = Projection::new(on, &index.schema, search)?;
     let statistics = statistics::complete(on, index, search)?;
     let results = traversal::run(on, index, search, &statistics)?;

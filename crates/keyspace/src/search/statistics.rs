@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::EngineError;
-use quorate_search::{Plan, Search, Statistics, TermFormat};
+use quorate_search::{Plan, SearchRequest, Statistics, TermFormat};
 
 use super::candidates;
 use super::listing::DocumentTerms;
@@ -32,7 +32,7 @@ const LISTED_TERM_STEPS: usize = 8;
 pub(super) fn complete(
     on: &ReadContext<'_>,
     index: &Index,
-    search: &Search<'_>,
+    search: &SearchRequest<'_>,
 ) -> Result<Statistics, EarlyExit> {
     let Some(mut statistics) = search.statistics() else { return Ok(Statistics::default()) };
     let Index { schema, state } = index;

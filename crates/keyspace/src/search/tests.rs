@@ -206,7 +206,7 @@ fn an_index_that_a_split_gave_away_can_return_until_the_split_ends() {
 fn a_step_of_dd_remains_a_syntax_error_in_format_5() {
     let mut play = with(&[HASHES, "HSET a:1 n 1"]);
     let step =
-        super::DropStep::default().command(OwnedArgs::new(words("FT.DROPINDEX h DD")).as_args());
+        super::DropCursor::default().command(OwnedArgs::new(words("FT.DROPINDEX h DD")).as_args());
     assert!(play.apply(&Vec::from_iter(step.as_args().iter_from(0).map(Vec::from))).is_error());
     assert_eq!(play.run("EXISTS a:1"), Reply::Int(1));
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::engine::Visitor;
 use quorate_engine::{DeferReason, EngineError, FoundValue};
-use quorate_search::{Collector, Results, ScanOrder, Search, Statistics, TermFormat};
+use quorate_search::{Collector, Results, ScanOrder, SearchRequest, Statistics, TermFormat};
 
 use super::candidates::{self, continue_if};
 use super::listing::DocumentTerms;
@@ -38,10 +38,10 @@ const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
 pub(super) fn run(
     on: &ReadContext<'_>,
     index: &Index,
-    search: &Search<'_>,
+    search: &SearchRequest<'_>,
     statistics: &Statistics,
 ) -> Result<Results, EarlyExit> {
-    let begin = || Traversal {
+    let begin = || SearchExecutor {
         on,
         index,
         collector: Collector::new(search, statistics),
@@ -72,7 +72,7 @@ pub(super) fn run(
     Ok(traversal.collector.finish())
 }
 
-struct Traversal<'a> {
+struct SearchExecutor<'a> {
     on: &'a ReadContext<'a>,
     index: &'a Index,
     collector: Collector<'a>,
@@ -81,7 +81,7 @@ struct Traversal<'a> {
     shortlist_bytes: usize,
 }
 
-impl Traversal<'_> {
+impl SearchExecutor<'_> {
     fn offer_key(&mut self, key: &[u8]) -> Result<(), EarlyExit> {
         self.on.peek(key)?.map_or(Ok(()), |record| self.offer(key, &record))
     }

@@ -58,14 +58,14 @@ pub struct OmittedData {
 /// A merge in progress. It receives the root group's records, and then each shard's records. After
 /// an error, the merge must be dropped.
 #[derive(Debug)]
-pub struct Merge {
-    target: Target,
+pub struct SnapshotMerger {
+    target: MergeTarget,
     /// `None` while the records belong to the root group.
-    shard: Option<Shard>,
+    shard: Option<SourceShard>,
     omitted: OmittedData,
 }
 
-impl Merge {
+impl SnapshotMerger {
     /// Starts to merge into `root`, which contains only the root group's system records. The merge
     /// applies entries from `index` on, which must exceed the last index of every group.
     ///
@@ -98,7 +98,8 @@ impl Merge {
         caches::reload(store)?;
         // The shards' tombstones are dropped, so an earlier watch of an absent key must abort.
         store.system.housekeeping.change().floor = revision(index, 0);
-        let target = Target { keyspace: root, index, entry_bytes: 0, objects: 0, timestamp_ms: 0 };
+        let target =
+            MergeTarget { keyspace: root, index, entry_bytes: 0, objects: 0, timestamp_ms: 0 };
         Ok(Self { target, shard: None, omitted: OmittedData::default() })
     }
 
@@ -138,7 +139,7 @@ impl Merge {
             index.state.object = target.renumber(&system, index.state.object)?;
             indexes.push(index);
         }
-        self.shard = Some(Shard { system, keys, indexes, copied_keys: 0, object: None });
+        self.shard = Some(SourceShard { system, keys, indexes, copied_keys: 0, object: None });
         Ok(())
     }
 
@@ -170,7 +171,7 @@ impl Merge {
     }
 
     fn finish_shard(&mut self) -> Result<(), EngineError> {
-        let Some(Shard { system, indexes, copied_keys, .. }) = self.shard.take() else {
+        let Some(SourceShard { system, indexes, copied_keys, .. }) = self.shard.take() else {
             return Ok(());
         };
         let counted_keys: u64 = system.databases().iter().map(|row| row.keys).sum();
@@ -203,7 +204,7 @@ fn renumbered_key(old: u64) -> KeyBuf {
 
 /// The shard whose records are being copied.
 #[derive(Debug)]
-struct Shard {
+struct SourceShard {
     /// The shard's system records.
     system: Keyspace,
     keys: KeySet,
@@ -214,10 +215,10 @@ struct Shard {
     object: Option<(u64, Option<u64>)>,
 }
 
-impl Shard {
+impl SourceShard {
     fn copy_key(
         &mut self,
-        target: &mut Target,
+        target: &mut MergeTarget,
         meta: &[u8],
         value: &[u8],
     ) -> Result<(), EngineError> {
@@ -236,7 +237,7 @@ impl Shard {
 
     fn copy_element(
         &mut self,
-        target: &mut Target,
+        target: &mut MergeTarget,
         key: &[u8],
         value: &[u8],
     ) -> Result<(), EngineError> {
@@ -251,7 +252,7 @@ impl Shard {
 
 /// The merged state, which always has an open entry.
 #[derive(Debug)]
-struct Target {
+struct MergeTarget {
     keyspace: Keyspace,
     /// The index of the open entry.
     index: u64,
@@ -262,7 +263,7 @@ struct Target {
     timestamp_ms: u64,
 }
 
-impl Target {
+impl MergeTarget {
     /// Counts a record of `bytes`, and starts a new entry if the open entry is full.
     fn spend(&mut self, bytes: usize) -> Result<(), EngineError> {
         self.entry_bytes += bytes + OVERHEAD_BYTES;

@@ -90,7 +90,7 @@ pub enum KeyChange {
 /// A FLUSHALL, FLUSHDB or SWAPDB. It is recorded for operators, even if the change stream has no
 /// listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Flush {
+pub struct FlushEvent {
     /// The command: FLUSHALL, FLUSHDB or SWAPDB.
     pub command: CommandId,
     /// The affected databases, each with its previous number of keys. FLUSHALL omits empty
@@ -103,9 +103,9 @@ pub struct Flush {
 const ITEMS_MAX: usize = 128 * 1024;
 const KEY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A position in the stream, see [`Changes::mark`].
+/// A position in the stream, see [`ChangeStream::mark`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Mark {
+pub(crate) struct ChangePosition {
     items: usize,
     key_bytes: usize,
     lost: Option<usize>,
@@ -114,11 +114,11 @@ pub(crate) struct Mark {
 /// The registered listeners, and the recorded changes that have not been collected yet.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "two flags cache tests for every write")]
-pub(crate) struct Changes {
+pub(crate) struct ChangeStream {
     /// The revision of the current command.
     pub(crate) revision: u64,
     /// The flushes of the current entry that have not been collected yet.
-    pub(crate) flushes: Vec<Flush>,
+    pub(crate) flushes: Vec<FlushEvent>,
     /// True while any key has a listener.
     is_heard: bool,
     /// Set once the store has a search index, and never reset.
@@ -135,7 +135,7 @@ pub(crate) struct Changes {
     lost: Option<usize>,
 }
 
-impl Changes {
+impl ChangeStream {
     pub(crate) fn listen(&mut self, db: u8, key: &[u8]) {
         *self.heard.entry(db).or_default().entry(key.into()).or_default() += 1;
         self.is_heard = true;
@@ -228,19 +228,19 @@ impl Changes {
     }
 
     /// The current end of the stream. The mark is valid until items are taken.
-    pub(crate) fn mark(&self) -> Mark {
-        Mark { items: self.items.len(), key_bytes: self.key_bytes, lost: self.lost }
+    pub(crate) fn mark(&self) -> ChangePosition {
+        ChangePosition { items: self.items.len(), key_bytes: self.key_bytes, lost: self.lost }
     }
 
     /// Forgets the items since `mark`.
-    pub(crate) fn roll_back(&mut self, mark: Mark) {
+    pub(crate) fn roll_back(&mut self, mark: ChangePosition) {
         self.items.truncate(mark.items);
         (self.key_bytes, self.lost) = (mark.key_bytes, mark.lost);
     }
 
     /// Moves the items since `second` in front of those since `first`. This is for a command that
     /// writes in one order here, while Redis publishes its events in another.
-    pub(crate) fn exchange(&mut self, first: Mark, second: Mark) {
+    pub(crate) fn exchange(&mut self, first: ChangePosition, second: ChangePosition) {
         if let Some(both) = self.items.get_mut(first.items..) {
             both.rotate_left(second.items - first.items);
         }
@@ -273,7 +273,7 @@ impl Changes {
         self.listen_to_all(copy.is_heard);
     }
 
-    /// Takes back the listeners that [`Changes::lend_listeners`] has handed to `copy`.
+    /// Takes back the listeners that [`ChangeStream::lend_listeners`] has handed to `copy`.
     pub(crate) fn take_listeners_back(&mut self, copy: &mut Self) {
         let has_recorded = self.hears_all;
         self.take_over(copy);

@@ -4,9 +4,9 @@ use quorate_api::key_events::Class;
 
 /// The class and the name of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Event(pub(crate) Class, pub(crate) &'static str);
+pub(crate) struct KeyspaceEvent(pub(crate) Class, pub(crate) &'static str);
 
-impl Event {
+impl KeyspaceEvent {
     pub(crate) const NEW: Self = Self(Class::New, "new");
     pub(crate) const DEL: Self = Self::generic("del");
     pub(crate) const EXPIRE: Self = Self::generic("expire");

@@ -16,7 +16,7 @@ pub(crate) const CONFIGURED: &str = "configured";
 
 /// The eviction settings and the key usage table of a store.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Eviction {
+pub(crate) struct EvictionState {
     pub(crate) settings: EvictionSettings,
     /// The policy that the last leader was started with. A policy from CONFIG SET lasts until a
     /// leader is elected that was started with a different one.
@@ -28,7 +28,7 @@ pub(crate) struct Eviction {
     pub(crate) evicted: u64,
 }
 
-impl Eviction {
+impl EvictionState {
     /// Loads the eviction settings from a state. The result has no usage table.
     pub(crate) fn load(reader: &dyn Reader) -> Result<Self, EngineError> {
         let mut eviction = Self::default();

@@ -5,7 +5,7 @@ use quorate_api::Kind;
 use quorate_engine::{Engine, EngineError, Patch, Reader};
 
 use super::{ElementCleanup, KeyLocation, Store};
-use crate::layout::record::{Head, Record, RecordSummary};
+use crate::layout::record::{Record, RecordHeader, RecordSummary};
 use crate::layout::space::damaged;
 use crate::store::long_hash::RecordChange;
 use crate::store::meter::records_in;
@@ -29,8 +29,8 @@ impl Record<'_> {
 
 impl Store {
     /// Adjusts `head` for a new string of `bytes`: a long one keeps space for an expiry.
-    pub(crate) fn head_for(&self, head: Head, bytes: usize) -> Head {
-        Head {
+    pub(crate) fn head_for(&self, head: RecordHeader, bytes: usize) -> RecordHeader {
+        RecordHeader {
             keeps_expiry_space: bytes >= LONG_BYTES && self.system.format >= PATCH_FORMAT,
             ..head
         }
@@ -44,7 +44,7 @@ impl Store {
     }
 
     /// True if the header of `old` can be replaced with `head` without rewriting the record.
-    pub(crate) fn can_replace_head(&self, old: &Record<'_>, head: &Head) -> bool {
+    pub(crate) fn can_replace_head(&self, old: &Record<'_>, head: &RecordHeader) -> bool {
         let fits = old.head().has_space() || head.expire_ms.is_none();
         old.is_long_string() && fits && self.system.format >= PATCH_FORMAT
     }
@@ -55,7 +55,7 @@ impl Store {
         &mut self,
         place: &KeyLocation<'_>,
         old: Record<'static>,
-        head: Head,
+        head: RecordHeader,
         patches: &[Patch<'_>],
     ) -> Result<(), EngineError> {
         let (brief, before) = (*old.brief(), *old.head());
@@ -72,7 +72,7 @@ impl Store {
         [from, to]: [&KeyLocation<'_>; 2],
         old: Record<'static>,
         replaced: Option<&RecordSummary>,
-        head: Head,
+        head: RecordHeader,
     ) -> Result<(), EngineError> {
         let (brief, before) = (*old.brief(), *old.head());
         drop(old);
@@ -88,12 +88,12 @@ impl Store {
     fn patch(
         &mut self,
         place: &KeyLocation<'_>,
-        before: &Head,
-        head: Head,
+        before: &RecordHeader,
+        head: RecordHeader,
         patches: &[Patch<'_>],
     ) -> Result<(), EngineError> {
         let (key, mut front) = (place.meta.as_slice(), Vec::new());
-        Head { keeps_expiry_space: before.has_space(), ..head }.put(&mut front);
+        RecordHeader { keeps_expiry_space: before.has_space(), ..head }.put(&mut front);
         let mut all = vec![Patch { offset: 0, bytes: &front }];
         all.extend(patches.iter().map(|it| Patch { offset: front.len() + it.offset, ..*it }));
         if self.system.format >= PATCH_FORMAT {

@@ -34,14 +34,14 @@ const BELIEVED_BYTES: usize = 8;
 
 /// Work, in records that were read or written. A large record counts as several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WorkDone {
+pub struct WorkUnits {
     /// The total work.
     pub records: u64,
     /// The part that is not in proportion to the size of the requests.
     pub excess: u64,
 }
 
-impl AddAssign for WorkDone {
+impl AddAssign for WorkUnits {
     fn add_assign(&mut self, more: Self) {
         self.records += more.records;
         self.excess += more.excess;
@@ -49,7 +49,7 @@ impl AddAssign for WorkDone {
 }
 
 #[derive(Debug)]
-pub(crate) struct Meter {
+pub(crate) struct WorkMeter {
     records: Cell<u64>,
     excess: Cell<u64>,
     /// The value of `records` beyond which the current command is aborted.
@@ -61,7 +61,7 @@ pub(crate) struct Meter {
     exceeded: Cell<Option<DeferReason>>,
 }
 
-impl Default for Meter {
+impl Default for WorkMeter {
     fn default() -> Self {
         Self {
             records: Cell::new(0),
@@ -94,20 +94,20 @@ pub(crate) fn records_to_skip(skipped: usize) -> u64 {
     (skipped / SKIPPED_PER_RECORD) as u64
 }
 
-impl Meter {
+impl WorkMeter {
     /// The work so far.
-    pub(crate) fn spent(&self) -> WorkDone {
-        WorkDone { records: self.records.get(), excess: self.excess.get() }
+    pub(crate) fn spent(&self) -> WorkUnits {
+        WorkUnits { records: self.records.get(), excess: self.excess.get() }
     }
 
     /// Returns the work so far, and resets the count. No limit may be in effect.
-    pub(crate) fn take(&self) -> WorkDone {
-        WorkDone { records: self.records.take(), excess: self.excess.take() }
+    pub(crate) fn take(&self) -> WorkUnits {
+        WorkUnits { records: self.records.take(), excess: self.excess.take() }
     }
 
     /// Counts work without checking the limit.
     #[inline]
-    pub(crate) fn add(&self, more: WorkDone) {
+    pub(crate) fn add(&self, more: WorkUnits) {
         self.records.update(|records| records + more.records);
         self.excess.update(|excess| excess + more.excess);
     }
@@ -154,7 +154,7 @@ impl Meter {
         self.end(before, args).and(result)
     }
 
-    /// The first half of [`Meter::run`]; its result is for [`Meter::end`].
+    /// The first half of [`WorkMeter::run`]; its result is for [`WorkMeter::end`].
     #[inline]
     pub(crate) fn begin(&self, spec: &Spec, args: Args<'_>) -> Result<u64, EngineError> {
         let (cost, records) = (spec.cost(), self.records.get());

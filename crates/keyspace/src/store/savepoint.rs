@@ -4,7 +4,7 @@
 use quorate_api::KeyEvents;
 
 use super::Store;
-use super::changes::Mark;
+use super::changes::ChangePosition;
 use super::digest::Digest;
 use super::long_hash::BlockSumCache;
 use super::system_records::SystemRecords;
@@ -16,7 +16,7 @@ pub(super) struct Savepoint {
     key_events: KeyEvents,
     /// `flushed`, `freed`, `expired` and `puts`.
     counts: [u64; 4],
-    changes: Mark,
+    changes: ChangePosition,
 }
 
 impl Store {

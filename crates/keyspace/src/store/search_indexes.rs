@@ -5,7 +5,7 @@ use quorate_engine::EngineError;
 
 use super::{KeyLocation, Store};
 use crate::layout::search_index::{Index, Indexes};
-use crate::layout::search_state::State;
+use crate::layout::search_state::IndexProgress;
 use crate::layout::system_space;
 
 impl Store {
@@ -48,7 +48,8 @@ impl Store {
     pub(crate) fn keep_indexes_within(&mut self, keys: &KeySet) -> Result<(), EngineError> {
         let indexes = self.indexes().clone();
         for index in indexes.all() {
-            let state = State { is_foreign: !index.schema.is_within(keys), ..index.state.clone() };
+            let state =
+                IndexProgress { is_foreign: !index.schema.is_within(keys), ..index.state.clone() };
             self.put_index(Index { state, ..index.clone() })?;
         }
         Ok(())
@@ -66,7 +67,7 @@ impl Store {
             let record = index.state.queue_key(index.state.generation + 1, place.key);
             self.put_copy(record.as_slice(), b"")?;
             if !index.state.has_queue {
-                let state = State { has_queue: true, ..index.state.clone() };
+                let state = IndexProgress { has_queue: true, ..index.state.clone() };
                 self.put_index(Index { state, ..index.clone() })?;
             }
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_api::acl::Users;
 use quorate_engine::{Engine, EngineError, FoundValue};
 
-use super::eviction::Eviction;
+use super::eviction::EvictionState;
 use super::once::DedupTable;
 use super::users;
 use crate::layout::clock_offset::ClockOffset;
@@ -26,7 +26,7 @@ pub(crate) struct SystemRecords {
     /// The memory limit from which [`super::shares`] computes the shares of the system's tables.
     pub(crate) memory_limit: u64,
     /// The eviction settings and the key usage table.
-    pub(crate) eviction: Eviction,
+    pub(crate) eviction: EvictionState,
     /// The record of scheduled backups, as it is stored.
     pub(crate) backups: Bytes,
     /// The alarms that operators have raised, as they are stored.
@@ -42,7 +42,7 @@ pub(crate) struct SystemRecords {
     /// All users, decoded from their records.
     pub(crate) users: Arc<Users>,
     /// In a shard: how far the shard has copied from the root group.
-    pub(crate) copied: system_space::CopyProgress,
+    pub(crate) copied: system_space::RootSyncProgress,
     /// No state that shards copy from the root group has changed after this revision. The value is
     /// not stored, and may differ between members.
     pub(crate) shared_revision: u64,
@@ -71,7 +71,7 @@ impl SystemRecords {
         Ok(Self {
             format: system_space::cluster_format(engine)?,
             memory_limit: limit.ok_or_else(|| damaged("memory limit"))?,
-            eviction: Eviction::load(engine)?,
+            eviction: EvictionState::load(engine)?,
             backups: bytes(system_space::backups_key())?.unwrap_or_default(),
             alarms: bytes(system_space::alarms_key())?.unwrap_or_default(),
             versioned: versioned_state::State::load(engine)?,
@@ -84,7 +84,7 @@ impl SystemRecords {
             )?,
             once: cached(engine, &system_space::once_table_key(), fresh, DedupTable::decode)?,
             users: users::load(engine)?,
-            copied: system_space::CopyProgress::load(engine)?,
+            copied: system_space::RootSyncProgress::load(engine)?,
             shared_revision: revision_after(engine.applied()),
             garbage: false,
             staged_bytes: staged::bytes_of_requests(engine)?,

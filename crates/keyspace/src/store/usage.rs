@@ -68,12 +68,12 @@ pub struct AccessTable {
 
 /// The content of a cell. No key has the hash 0.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Cell {
+struct AccessEntry {
     hash: u32,
     used: u32,
 }
 
-impl Cell {
+impl AccessEntry {
     #[expect(clippy::cast_possible_truncation, reason = "the two halves")]
     fn load(cell: &AtomicU64) -> Self {
         let bits = cell.load(Relaxed);
@@ -134,18 +134,18 @@ impl AccessTable {
         self.cells.get(first..first + BUCKET_CELLS).unwrap_or_default()
     }
 
-    fn find(&self, hash: u32) -> Option<Cell> {
-        self.bucket(hash).iter().map(Cell::load).find(|cell| cell.hash == hash)
+    fn find(&self, hash: u32) -> Option<AccessEntry> {
+        self.bucket(hash).iter().map(AccessEntry::load).find(|cell| cell.hash == hash)
     }
 
-    fn put(&self, new: Cell) {
+    fn put(&self, new: AccessEntry) {
         let bucket = self.bucket(new.hash);
-        let own = bucket.iter().find(|cell| Cell::load(cell).hash == new.hash);
-        let coldest = || bucket.iter().max_by_key(|cell| self.coldness_of(Cell::load(cell)));
+        let own = bucket.iter().find(|cell| AccessEntry::load(cell).hash == new.hash);
+        let coldest = || bucket.iter().max_by_key(|cell| self.coldness_of(AccessEntry::load(cell)));
         own.or_else(coldest).into_iter().for_each(|cell| new.store(cell));
     }
 
-    fn counter_of(&self, cell: Cell) -> u8 {
+    fn counter_of(&self, cell: AccessEntry) -> u8 {
         // The counter decays at the end of each period, even while the key is being used.
         let period = u64::from(self.decay_minutes.load(Relaxed)) * MINUTE_STEPS;
         let now = (self.now_ms.load(Relaxed) / STEP_MS) & !0xff;
@@ -155,21 +155,21 @@ impl AccessTable {
         counter.saturating_sub(u8::try_from(decay).unwrap_or(u8::MAX))
     }
 
-    fn coldness_of(&self, cell: Cell) -> u64 {
+    fn coldness_of(&self, cell: AccessEntry) -> u64 {
         match cell {
-            Cell { hash: 0, .. } => u64::MAX,
-            Cell { used, .. } if self.counts => {
+            AccessEntry { hash: 0, .. } => u64::MAX,
+            AccessEntry { used, .. } if self.counts => {
                 let age = self.now().wrapping_sub(used & !0xff);
                 u64::from(u8::MAX - self.counter_of(cell)) << 32 | u64::from(age)
             }
-            Cell { used, .. } => self.now().wrapping_sub(used).into(),
+            AccessEntry { used, .. } => self.now().wrapping_sub(used).into(),
         }
     }
 
     /// The cell of a key that is used now.
-    fn used_now(&self, hash: u32, counter: u8) -> Cell {
+    fn used_now(&self, hash: u32, counter: u8) -> AccessEntry {
         let now = self.now();
-        Cell { hash, used: if self.counts { now & !0xff | u32::from(counter) } else { now } }
+        AccessEntry { hash, used: if self.counts { now & !0xff | u32::from(counter) } else { now } }
     }
 
     /// Adds a newly created key to the table.
@@ -216,7 +216,7 @@ impl AccessTable {
             (false, Some(seconds), _) => {
                 let steps = u32::try_from(seconds.saturating_mul(1000).div_ceil(STEP_MS));
                 let steps = steps.map_or(STEPS_MAX, |steps| steps.min(STEPS_MAX));
-                self.put(Cell { hash, used: self.now().wrapping_sub(steps) });
+                self.put(AccessEntry { hash, used: self.now().wrapping_sub(steps) });
             }
             _ => {}
         }
@@ -224,7 +224,7 @@ impl AccessTable {
 
     /// Removes a deleted key from the table.
     pub(crate) fn forget(&self, KeyHash(hash): KeyHash) {
-        let own = self.bucket(hash).iter().filter(|cell| Cell::load(cell).hash == hash);
+        let own = self.bucket(hash).iter().filter(|cell| AccessEntry::load(cell).hash == hash);
         own.for_each(|cell| cell.store(0, Relaxed));
     }
 
@@ -246,13 +246,13 @@ impl AccessTable {
 
     /// Returns the key's LFU counter. A key without a cell counts as created with the table.
     pub(crate) fn presumed_frequency(&self, KeyHash(hash): KeyHash) -> u8 {
-        self.counter_of(self.find(hash).unwrap_or(Cell { hash, used: COUNTER_NEW.into() }))
+        self.counter_of(self.find(hash).unwrap_or(AccessEntry { hash, used: COUNTER_NEW.into() }))
     }
 
     /// The reads since the last call, for [`AccessTable::hear`] on other members.
     pub fn take_news(&self) -> Vec<u8> {
-        let cells = self.news.iter().take(self.news_len.swap(0, Relaxed)).map(Cell::load);
-        let encode = |cell: Cell| -> [u8; NEWS_BYTES] {
+        let cells = self.news.iter().take(self.news_len.swap(0, Relaxed)).map(AccessEntry::load);
+        let encode = |cell: AccessEntry| -> [u8; NEWS_BYTES] {
             let [a, b, c, d] = cell.hash.to_be_bytes();
             [a, b, c, d, if self.counts { self.counter_of(cell) } else { 0 }]
         };
@@ -286,7 +286,7 @@ impl AccessTable {
         let grown = Self::with(self.counts, cells);
         // Copy the time first, because it decides which key loses its cell in a full bucket.
         grown.succeed(self);
-        let cells = self.cells.iter().map(Cell::load);
+        let cells = self.cells.iter().map(AccessEntry::load);
         cells.filter(|cell| cell.hash != 0).for_each(|cell| grown.put(cell));
         grown
     }

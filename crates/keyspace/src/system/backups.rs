@@ -10,7 +10,7 @@ use quorate_api::{Args, Reply};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::system_space;
 
 /// The version and the content of the stored record.
@@ -20,7 +20,7 @@ pub(crate) fn parts(stored: &[u8]) -> (u64, &[u8]) {
 
 /// BACKUP.RECORD version not-before content: replaces the record if it has that version and the
 /// entry's timestamp is at least `not-before`. Returns whether it did, and that timestamp.
-pub(crate) fn record(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn record(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let number = |at| number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer);
     let (version, not_before_ms, content) = (number(1)?, number(2)?, args.at(3));
     if content.len() > HISTORY_BYTES_MAX {

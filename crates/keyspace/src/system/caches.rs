@@ -13,7 +13,7 @@ use quorate_engine::EngineError;
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::generic;
 use crate::layout::system_space;
 use crate::store::Store;
@@ -24,12 +24,12 @@ pub(crate) fn list(on: &ReadContext<'_>) -> Reply {
 }
 
 /// CACHE.ADD and CACHE.REMOVE.
-pub(crate) fn change(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn change(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> CommandResult {
     if id == CommandId::CacheAdd { add(on, args) } else { remove(on, args) }
 }
 
 /// CACHE.ADD database prefix [database prefix ...].
-fn add(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+fn add(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut all = prefixes_of(&on.store.system.databases.get().caches);
     all.extend(parse(args, 1)?);
     all.sort_unstable();
@@ -45,7 +45,7 @@ fn add(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// `CACHE.REMOVE <SAFE | FORCE> database prefix [database prefix ...]`. Prefixes that are not in
 /// the list are ignored, so that a retry succeeds.
-fn remove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+fn remove(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let is_forced = match args.at(1) {
         b"SAFE" => false,
         b"FORCE" => true,
@@ -79,7 +79,7 @@ fn parse(args: Args<'_>, first: usize) -> Result<Vec<Prefix>, EarlyExit> {
     Ok(prefixes)
 }
 
-fn replace(store: &mut Store, prefixes: &[Prefix]) -> Outcome {
+fn replace(store: &mut Store, prefixes: &[Prefix]) -> CommandResult {
     let (key, bytes) = (system_space::caches_key(), Prefix::encode_all(prefixes));
     if prefixes_of(&store.system.databases.get().caches) != prefixes {
         if prefixes.is_empty() {

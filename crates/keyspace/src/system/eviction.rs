@@ -9,11 +9,11 @@ use quorate_api::{Args, CommandId as Id, Reply, Spec, command};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::generic;
 use crate::layout::system_space;
 use crate::store::ElementCleanup;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 use crate::store::usage::KeyHash;
 use crate::types::string;
 
@@ -22,7 +22,7 @@ use crate::types::string;
 const TOMBSTONES_FROM_BYTES: u64 = 64 << 20;
 
 /// EVICTION.SET name value [name value ...].
-pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut eviction = on.store.system.eviction.clone();
     eviction.set(args.iter_from(1)).ok_or_else(Reply::syntax)?;
     on.store.put_copy(system_space::eviction_key().as_slice(), eviction.encode().as_bytes())?;
@@ -33,7 +33,7 @@ pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// EVICT revision key [key ...]: deletes the keys that were chosen in the state of `revision`. It
 /// skips keys that were written since, and keys that the current policy does not allow to evict.
-pub(crate) fn evict(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn evict(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let seen = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
     let (policy, mut evicted) = (on.store.system.eviction.settings.policy, 0);
     let buries = on.store.system.memory_limit >= TOMBSTONES_FROM_BYTES;
@@ -53,7 +53,7 @@ pub(crate) fn evict(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             ElementCleanup::Drop,
             if buries { on.revision } else { 0 },
         )?;
-        on.notify(&place, Event(Class::Evicted, "evicted"));
+        on.notify(&place, KeyspaceEvent(Class::Evicted, "evicted"));
         evicted += 1;
     }
     if evicted > 0 && !buries {
@@ -79,7 +79,7 @@ pub(crate) fn restoring(args: Args<'_>) -> Option<(&'static Spec, Args<'_>)> {
 /// KV.USED key seconds frequency command key arg [arg ...]: RESTORE with IDLETIME or FREQ; the
 /// other of the two is empty. Neither is part of the state, but they are logged so that every
 /// member learns them.
-pub(crate) fn restore(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn restore(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let (spec, inner) = restoring(args).ok_or_else(Reply::syntax)?;
     on.name = spec.name;
     let reply = match spec.id {

@@ -23,7 +23,7 @@ use quorate_api::prefix::KeyRange;
 use quorate_api::shards::KeySet;
 use quorate_engine::EngineError;
 
-use crate::layout::foreign::{ForeignRecords, SplitCounts};
+use crate::layout::foreign::{SplitCounts, UnownedRecords};
 use crate::layout::index_counts::KeyCount;
 use crate::layout::key_set::{self, Coverage};
 use crate::layout::record::RecordSummary;
@@ -96,7 +96,7 @@ pub(crate) fn keep_only(
         *foreign = databases.whole(db).minus(own);
         databases.row_mut(db).set_tally(own);
     }
-    let foreign = ForeignRecords { own: keys.clone(), has_versioned, tallies, removal: None };
+    let foreign = UnownedRecords { own: keys.clone(), has_versioned, tallies, removal: None };
     databases.foreign = (!foreign.is_empty()).then(|| Box::new(foreign));
     databases.recount_caches();
     Ok(())
@@ -172,7 +172,7 @@ pub(crate) fn housekeep(
 /// The cursor wraps around, so no key is missed if the cursor comes from another database.
 fn remove_keys(
     store: &mut Store,
-    foreign: &ForeignRecords,
+    foreign: &UnownedRecords,
     db: u8,
     budget: usize,
 ) -> Result<usize, EngineError> {

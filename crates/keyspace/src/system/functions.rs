@@ -25,7 +25,7 @@ use quorate_engine::{EngineError, FoundValue, Reader};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::{KeyBuf, damaged};
 use crate::layout::system_space;
@@ -60,7 +60,7 @@ pub fn is_code(record: &[u8]) -> bool {
 
 /// The number and total size of the stored libraries and functions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct LibraryStats {
     /// The number of libraries.
     pub libraries: u64,
     /// The number of functions in all libraries.
@@ -69,17 +69,18 @@ pub struct Counts {
     pub bytes: u64,
 }
 
-pub(crate) fn counts(reader: &dyn Reader) -> Result<Counts, EngineError> {
+pub(crate) fn counts(reader: &dyn Reader) -> Result<LibraryStats, EngineError> {
     let Some(stored) = reader.get(system_space::functions_key().as_slice())? else {
-        return Ok(Counts::default());
+        return Ok(LibraryStats::default());
     };
     let mut words = Decoder::new(&stored);
-    let mut decode =
-        || Some(Counts { libraries: words.u64()?, functions: words.u64()?, bytes: words.u64()? });
+    let mut decode = || {
+        Some(LibraryStats { libraries: words.u64()?, functions: words.u64()?, bytes: words.u64()? })
+    };
     decode().ok_or_else(|| damaged("counts of functions"))
 }
 
-fn put_counts(store: &mut Store, counts: Counts) -> Result<(), EngineError> {
+fn put_counts(store: &mut Store, counts: LibraryStats) -> Result<(), EngineError> {
     let words = [counts.libraries, counts.functions, counts.bytes].map(u64::to_be_bytes);
     store.put_copy(system_space::functions_key().as_slice(), words.as_flattened())
 }
@@ -243,7 +244,7 @@ fn check(
 }
 
 /// `FUNCTION.PUT policy [name sha1 code listing] ...`: stores all these libraries, or none.
-pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let is_whole = (args.len() - 2).is_multiple_of(LIBRARY_ARGS);
     let policy =
         RestorePolicy::from_word(args.at(1)).filter(|_| is_whole).ok_or_else(Reply::syntax)?;
@@ -276,7 +277,11 @@ pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// Removes a library with its functions; false if there is none.
-fn remove(store: &mut Store, library: &[u8], counts: &mut Counts) -> Result<bool, EngineError> {
+fn remove(
+    store: &mut Store,
+    library: &[u8],
+    counts: &mut LibraryStats,
+) -> Result<bool, EngineError> {
     let listing_key = key(LISTING, library);
     let Some(record) = store.engine().get(listing_key.as_slice())?.map(FoundValue::into_bytes)
     else {
@@ -295,7 +300,7 @@ fn remove(store: &mut Store, library: &[u8], counts: &mut Counts) -> Result<bool
 }
 
 /// `FUNCTION.DELETE library`: removes the library.
-pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let (library, mut counts) = (args.at(1), counts(on.store.engine())?);
     if library.len() > FUNCTION_NAME_BYTES_MAX || !remove(on.store, library, &mut counts)? {
         return Ok(Reply::err(functions::NOT_FOUND));
@@ -305,7 +310,7 @@ pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// Removes all libraries.
-pub(crate) fn flush(on: &mut WriteContext<'_>) -> Outcome {
+pub(crate) fn flush(on: &mut WriteContext<'_>) -> CommandResult {
     let mut counts = counts(on.store.engine())?;
     if counts.libraries > 0 {
         for (library, _) in all(on.store.engine(), LISTING)? {
@@ -322,7 +327,7 @@ fn field(name: &'static str, value: Reply) -> (Reply, Reply) {
 
 /// `FUNCTION.LIST pattern [WITHCODE]`: builds the reply of FUNCTION LIST. Names are matched
 /// case-insensitively.
-pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let pattern = args.at(1).to_ascii_lowercase();
     let (pattern, mut libraries) = (Pattern::new(&pattern), Vec::new());
     for (name, record) in all(on.reader, LISTING)? {
@@ -363,15 +368,15 @@ pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// FUNCTION.DUMP: returns the code of each library.
-pub(crate) fn dump(on: &ReadContext<'_>) -> Outcome {
+pub(crate) fn dump(on: &ReadContext<'_>) -> CommandResult {
     let libraries = libraries(on.reader)?;
     on.budgeted.keep(libraries.iter().map(Bytes::len).sum())?;
     Ok(Reply::Array(libraries.into_iter().map(Reply::Bulk).collect()))
 }
 
 /// The numbers of libraries and of functions, as FUNCTION STATS names them.
-pub(crate) fn stats(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let Counts { libraries, functions, .. } = counts(on.reader)?;
+pub(crate) fn stats(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
+    let LibraryStats { libraries, functions, .. } = counts(on.reader)?;
     let mut counts = vec![("libraries_count", libraries), ("functions_count", functions)];
     if args.at(1) == b"SCRIPTS" {
         counts.push(("scripts_count", scripts::count(on.reader)?));

@@ -12,7 +12,7 @@ use quorate_engine::{EngineError, Reader};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
@@ -31,14 +31,14 @@ pub(crate) fn last_step(reader: &dyn Reader) -> Result<u64, EngineError> {
 }
 
 /// IMPORT.STATUS: nil, or the last step, its position, and 1 if expiry is suspended.
-pub(crate) fn status(on: &ReadContext<'_>) -> Outcome {
+pub(crate) fn status(on: &ReadContext<'_>) -> CommandResult {
     let Some((step, position)) = load(on.reader)? else { return Ok(Reply::Nil) };
     let holds = Reply::Int(on.databases.holds_expiry.into());
     Ok(Reply::Array(vec![Reply::Int(step.cast_signed()), Reply::Bulk(position), holds]))
 }
 
 /// IMPORT.STEP previous step position [HOLD].
-pub(crate) fn step(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn step(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let number = |at| number::parse(args.at(at)).and_then(|number| u64::try_from(number).ok());
     let (Some(previous), Some(step @ 1..)) = (number(1), number(2)) else {
         return Err(Reply::not_an_integer().into());
@@ -69,7 +69,7 @@ pub(crate) fn step(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// IMPORT.END: deletes the import's record, and resumes key expiry. Replies 1 if an import was in
 /// progress.
-pub(crate) fn end(on: &mut WriteContext<'_>) -> Outcome {
+pub(crate) fn end(on: &mut WriteContext<'_>) -> CommandResult {
     if load(on.store.engine())?.is_none() {
         return Ok(Reply::Int(0));
     }

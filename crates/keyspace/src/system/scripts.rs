@@ -23,7 +23,7 @@ use quorate_engine::{EngineError, FoundValue, Reader};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::codec::Decoder;
 use crate::layout::space::{KeyBuf, damaged};
 use crate::layout::system_space;
@@ -39,14 +39,14 @@ const USED: u8 = 0x80;
 /// The command through which a script was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Origin {
+pub enum ScriptOrigin {
     /// EVAL.
     Eval = 1,
     /// SCRIPT LOAD.
     Load = 2,
 }
 
-impl Origin {
+impl ScriptOrigin {
     const ALL: [Self; 2] = [Self::Eval, Self::Load];
 
     /// Returns the origin's keyword in SCRIPT.KEEP.
@@ -82,7 +82,12 @@ struct EvictionQueue {
 
 impl EvictionQueue {
     /// True if the queue has no space for `more` scripts with a total size of `bytes`.
-    fn overflows(&self, origin: Origin, memory_limit: u64, (more, bytes): (u64, u64)) -> bool {
+    fn overflows(
+        &self,
+        origin: ScriptOrigin,
+        memory_limit: u64,
+        (more, bytes): (u64, u64),
+    ) -> bool {
         let (records, bytes) = (self.records + more, self.bytes + bytes);
         let (records_max, bytes_max) = origin.bounds();
         let memory = bytes + records * shares::OVERHEAD_BYTES;
@@ -158,13 +163,13 @@ pub(crate) fn for_use(
 }
 
 /// Returns the SHA1, the text and the origin of each stored script.
-pub(crate) fn all(store: &Store) -> Result<Vec<(Vec<u8>, Bytes, Origin)>, EngineError> {
+pub(crate) fn all(store: &Store) -> Result<Vec<(Vec<u8>, Bytes, ScriptOrigin)>, EngineError> {
     let prefix = system_space::script_key(b"");
     let mut scripts = Vec::new();
     for key in first_keys(store, prefix.as_slice(), &prefix.end(), usize::MAX)? {
         let (_, sha) = key.split_at(prefix.as_slice().len());
         let script = find(store.engine(), sha)?.ok_or_else(|| damaged("script"))?;
-        let origin = Origin::ALL.into_iter().find(|origin| *origin as u8 == script.origin);
+        let origin = ScriptOrigin::ALL.into_iter().find(|origin| *origin as u8 == script.origin);
         scripts.push((sha.to_vec(), script.body, origin.ok_or_else(|| damaged("script"))?));
     }
     Ok(scripts)
@@ -175,7 +180,7 @@ fn logs_use(format: u64) -> bool {
 }
 
 /// `SCRIPT.USED sha`: records that a script is in use.
-pub(crate) fn used(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn used(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let sha = args.at(1).to_ascii_lowercase();
     if let Some(kept) = find(on.store.engine(), &sha)?.filter(|kept| !kept.is_used) {
         put_script(on.store, &sha, (kept.origin | USED, kept.number), &kept.body)?;
@@ -196,7 +201,7 @@ fn put_script(
 /// Gives a script the next number of `shelf`.
 fn append(
     store: &mut Store,
-    (shelf, origin): (&mut EvictionQueue, Origin),
+    (shelf, origin): (&mut EvictionQueue, ScriptOrigin),
     sha: &[u8],
     body: &[u8],
 ) -> Result<(), EngineError> {
@@ -214,7 +219,7 @@ fn append(
 /// Removes scripts until `shelf` has space for `more`.
 fn make_space(
     store: &mut Store,
-    (shelf, origin): (&mut EvictionQueue, Origin),
+    (shelf, origin): (&mut EvictionQueue, ScriptOrigin),
     more: (u64, u64),
 ) -> Result<(), EngineError> {
     while shelf.overflows(origin, store.system.memory_limit, more) {
@@ -228,7 +233,7 @@ fn make_space(
 /// Removes scripts until they are within their shares of the memory.
 pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
     let mut shelves = shelves(store.engine())?;
-    for origin in Origin::ALL {
+    for origin in ScriptOrigin::ALL {
         make_space(store, (shelf_of(&mut shelves, origin), origin), (0, 0))?;
     }
     put_shelves(store, shelves)
@@ -236,9 +241,10 @@ pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
 
 /// `SCRIPT.KEEP sha body origin`: stores a script. A script that is already stored is left
 /// unchanged, unless the new origin is SCRIPT LOAD.
-pub(crate) fn keep(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn keep(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let (sha, body) = (args.at(1), args.at(2));
-    let Some(origin) = Origin::from_word(args.at(3)).filter(|_| sha.len() == SHA_DIGITS) else {
+    let Some(origin) = ScriptOrigin::from_word(args.at(3)).filter(|_| sha.len() == SHA_DIGITS)
+    else {
         return Ok(Reply::syntax());
     };
     let key = system_space::script_key(sha);
@@ -261,11 +267,11 @@ pub(crate) fn keep(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::bulk(sha))
 }
 
-fn shelf_of(shelves: &mut [EvictionQueue; 2], origin: Origin) -> &mut EvictionQueue {
+fn shelf_of(shelves: &mut [EvictionQueue; 2], origin: ScriptOrigin) -> &mut EvictionQueue {
     let [eval, load] = shelves;
     match origin {
-        Origin::Eval => eval,
-        Origin::Load => load,
+        ScriptOrigin::Eval => eval,
+        ScriptOrigin::Load => load,
     }
 }
 
@@ -274,7 +280,7 @@ fn shelf_of(shelves: &mut [EvictionQueue; 2], origin: Origin) -> &mut EvictionQu
 fn forget_oldest(
     store: &mut Store,
     shelf: &mut EvictionQueue,
-    origin: Origin,
+    origin: ScriptOrigin,
 ) -> Result<Option<(Vec<u8>, StoredScript)>, EngineError> {
     let number = shelf.next - shelf.records;
     let order = system_space::script_order_key(origin as u8, number);
@@ -299,12 +305,12 @@ fn forget_oldest(
 }
 
 /// Removes all scripts.
-pub(crate) fn flush(on: &mut WriteContext<'_>) -> Outcome {
+pub(crate) fn flush(on: &mut WriteContext<'_>) -> CommandResult {
     let mut shelves = shelves(on.store.engine())?;
     if shelves.iter().all(|shelf| shelf.records == 0) {
         return Ok(Reply::Ok);
     }
-    for origin in Origin::ALL {
+    for origin in ScriptOrigin::ALL {
         let shelf = shelf_of(&mut shelves, origin);
         while shelf.records > 0 {
             forget_oldest(on.store, shelf, origin)?;
@@ -315,7 +321,7 @@ pub(crate) fn flush(on: &mut WriteContext<'_>) -> Outcome {
 }
 
 /// `SCRIPT.EXISTS sha ...`: returns whether each of these scripts is stored.
-pub(crate) fn exist(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn exist(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let is_there = |sha| Ok(Reply::Int(i64::from(body(on.reader, sha)?.is_some())));
     Ok(Reply::Array(args.iter_from(1).map(is_there).collect::<Result<_, EngineError>>()?))
 }

@@ -28,11 +28,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::{KeyBuf, damaged};
-use crate::layout::system_space::{self, CopyProgress};
-use crate::store::eviction::Eviction;
+use crate::layout::system_space::{self, RootSyncProgress};
+use crate::store::eviction::EvictionState;
 use crate::store::{Store, users};
 use crate::system::caches;
 
@@ -74,8 +74,8 @@ pub(crate) fn changing<'a, 'b>(on: &'a mut WriteContext<'b>) -> &'a mut WriteCon
 }
 
 /// SHARED.LIST, in a shard.
-pub(crate) fn list(on: &ReadContext<'_>) -> Outcome {
-    let mut out = CopyProgress::load(on.reader)?.copies.to_be_bytes().to_vec();
+pub(crate) fn list(on: &ReadContext<'_>) -> CommandResult {
+    let mut out = RootSyncProgress::load(on.reader)?.copies.to_be_bytes().to_vec();
     visit(on.reader, |key, value| {
         put_slice(&mut out, key);
         out.extend_from_slice(&xxh3_64(value).to_be_bytes());
@@ -93,7 +93,7 @@ fn parse_list(list: &[u8]) -> Option<(u64, BTreeMap<&[u8], u64>)> {
 }
 
 /// SHARED.DIFF list, in the root group.
-pub(crate) fn diff(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn diff(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let (copies, mut theirs) = parse_list(args.at(1)).ok_or_else(Reply::syntax)?;
     let (mut changes, mut is_whole) = (Vec::new(), true);
     visit(on.reader, |key, value| {
@@ -140,7 +140,7 @@ impl<'a> StateDiff<'a> {
 
 /// SHARED.COPY difference, in a shard. Returns the root group's revision up to which the shard has
 /// copied every change.
-pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let StateDiff { copies, revision, is_whole, changes } =
         StateDiff::parse(args.at(1)).ok_or_else(Reply::syntax)?;
     // A shard raises its format after the root group. Until then, a member may run a version that
@@ -174,7 +174,7 @@ pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         Arc::make_mut(&mut on.store.system.users).set_roles(roles);
     }
     let whole = if is_whole { revision } else { before.whole };
-    let copied = CopyProgress { copies: copies + 1, begun: revision, whole };
+    let copied = RootSyncProgress { copies: copies + 1, begun: revision, whole };
     on.store.put_copy(system_space::copied_key().as_slice(), copied.encode().as_flattened())?;
     on.store.system.copied = copied;
     Ok(Reply::Int(whole.cast_signed()))
@@ -192,7 +192,7 @@ fn reload(store: &mut Store, key: &[u8], value: Option<&[u8]>) -> Result<(), Eng
         let events = KeyEvents::parse(value.unwrap_or_default());
         store.set_key_events(events.ok_or_else(|| damaged("notify-keyspace-events"))?);
     } else if key == system_space::eviction_key().as_slice() {
-        let Eviction { settings, configured, .. } = Eviction::load(store.engine())?;
+        let EvictionState { settings, configured, .. } = EvictionState::load(store.engine())?;
         let eviction = &mut store.system.eviction;
         (eviction.settings, eviction.configured) = (settings, configured);
         eviction.fit_usage();

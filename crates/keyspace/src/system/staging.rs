@@ -24,13 +24,13 @@ use quorate_engine::{EngineError, FoundValue};
 pub use self::request::StagedRequest;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::generic::databases;
 use crate::layout::codec::Decoder;
-use crate::layout::record::{Head, Record};
+use crate::layout::record::{Record, RecordHeader};
 use crate::layout::revision::revision;
 use crate::layout::space::{self, damaged};
-use crate::layout::staged::Progress;
+use crate::layout::staged::StagingProgress;
 use crate::layout::system_space;
 use crate::store::Store;
 use crate::types::stream;
@@ -53,7 +53,7 @@ const VERSIONS: usize = 7;
 pub(crate) const DESTINATION: usize = 8;
 pub(crate) const SOURCES: usize = 10;
 
-fn save(progress: &Progress, store: &mut Store, object: u64) -> Result<(), EngineError> {
+fn save(progress: &StagingProgress, store: &mut Store, object: u64) -> Result<(), EngineError> {
     store.put_copy(system_space::staged_key(object).as_slice(), &progress.encode())
 }
 
@@ -76,8 +76,8 @@ pub(crate) fn database_of(args: Args<'_>) -> Result<u8, EarlyExit> {
 }
 
 /// STAGE.BEGIN: returns the ID of a new object.
-pub(crate) fn begin(on: &mut WriteContext<'_>) -> Outcome {
-    save(&Progress { pieces: 0, timestamp_ms: on.now_ms, bytes: 0 }, on.store, on.revision)?;
+pub(crate) fn begin(on: &mut WriteContext<'_>) -> CommandResult {
+    save(&StagingProgress { pieces: 0, timestamp_ms: on.now_ms, bytes: 0 }, on.store, on.revision)?;
     Ok(Reply::Int(on.revision.cast_signed()))
 }
 
@@ -93,9 +93,9 @@ fn add_piece(
     on: &mut WriteContext<'_>,
     args: Args<'_>,
     write: impl FnOnce(&mut Store, u64, u64) -> Result<u64, EarlyExit>,
-) -> Outcome {
+) -> CommandResult {
     let (object, number) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
-    let before = match Progress::load(on.store.engine(), object)? {
+    let before = match StagingProgress::load(on.store.engine(), object)? {
         Some(progress) if progress.pieces == number => progress.bytes,
         Some(progress) if progress.pieces > number => return Ok(Reply::Ok),
         _ => return Ok(Reply::Nil),
@@ -103,7 +103,7 @@ fn add_piece(
     let added = write(on.store, object, number)?;
     on.store.system.staged_bytes += added;
     save(
-        &Progress { pieces: number + 1, timestamp_ms: on.now_ms, bytes: before + added },
+        &StagingProgress { pieces: number + 1, timestamp_ms: on.now_ms, bytes: before + added },
         on.store,
         object,
     )?;
@@ -111,7 +111,7 @@ fn add_piece(
 }
 
 /// STAGE.PUT object number records.
-pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     add_piece(on, args, |store, object, _| {
         let mut records = Decoder::new(args.at(3));
         while !records.is_empty() {
@@ -123,7 +123,7 @@ pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// STAGE.APPEND object number bytes.
-pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     add_piece(on, args, |store, object, number| {
         store.put_copy(space::sub(object, &number.to_be_bytes()).as_slice(), args.at(3))?;
         Ok(args.at(3).len() as u64)
@@ -135,7 +135,7 @@ pub(crate) fn take(store: &mut Store, args: Args<'_>) -> Result<StagedRequest, E
     store.meter().require_unlimited()?;
     let dropped = StagedRequest::default();
     let Some(object) = number::parse_u64(args.at(OBJECT)) else { return Ok(dropped) };
-    let progress = Progress::load(store.engine(), object)?;
+    let progress = StagingProgress::load(store.engine(), object)?;
     let Some(progress) = progress.filter(|it| it.bytes > 0) else { return Ok(dropped) };
     let piece = |number: u64| {
         let piece = store.engine().get(space::sub(object, &number.to_be_bytes()).as_slice())?;
@@ -149,14 +149,14 @@ pub(crate) fn take(store: &mut Store, args: Args<'_>) -> Result<StagedRequest, E
 /// STAGE.PUBLISH object pieces command db replace record versions destination numkeys source
 /// [source ...]: replies OK. If the original command would now have a different result, replies nil
 /// and changes no key. An empty `record` removes the destination.
-pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let (object, pieces) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
     let place = on.store.place(database_of(args)?, args.at(DESTINATION));
     let record = Some(args.at(RECORD)).filter(|bytes| !bytes.is_empty());
     let record = record.map(|bytes| Record::decode(FoundValue::Small(bytes))).transpose();
     let record = record.map_err(|_| Reply::syntax())?;
     let is_complete =
-        Progress::load(on.store.engine(), object)?.is_some_and(|it| it.pieces == pieces);
+        StagingProgress::load(on.store.engine(), object)?.is_some_and(|it| it.pieces == pieces);
     let found = versions(on.store, on.db, on.now_ms, args.iter_from(SOURCES))?;
     if !is_complete || found.as_deref() != Some(args.at(VERSIONS)) {
         return Ok(Reply::Nil);
@@ -170,7 +170,7 @@ pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         old.map_or(Ok(()), |old| on.remove(&place, &old))?;
         return Ok(Reply::Ok);
     };
-    let head = Head { revision: on.revision, ..*record.head() };
+    let head = RecordHeader { revision: on.revision, ..*record.head() };
     let new =
         if head.is_spread { record.with_object(head, object) } else { record.with_head(head) };
     let replaced = on.replaced(&place, old.as_ref(), head.kind)?;
@@ -182,13 +182,15 @@ pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// STAGE.DROP object. An object that was published stays as it is.
-pub(crate) fn drop_object(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn drop_object(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     give_up(on.store, number_at(args, OBJECT)?)?;
     Ok(Reply::Ok)
 }
 
 fn give_up(store: &mut Store, object: u64) -> Result<(), EngineError> {
-    let Some(Progress { pieces, bytes, .. }) = Progress::load(store.engine(), object)? else {
+    let Some(StagingProgress { pieces, bytes, .. }) =
+        StagingProgress::load(store.engine(), object)?
+    else {
         return Ok(());
     };
     store.delete(system_space::staged_key(object).as_slice())?;
@@ -229,7 +231,7 @@ pub(crate) fn versions(
 pub(crate) fn forsaken(store: &Store, now_ms: u64) -> Result<Vec<u64>, EngineError> {
     let (all, mut found) = (system_space::staged_prefix(), Vec::new());
     store.engine().visit(all.as_slice(), &all.end(), &mut |key, value| {
-        match Progress::decode(value) {
+        match StagingProgress::decode(value) {
             Ok(progress) if now_ms.saturating_sub(progress.timestamp_ms) < SILENCE_MS_MAX => {}
             decoded => found.push(decoded.and_then(|_| system_space::object_of_staged_key(key))),
         }

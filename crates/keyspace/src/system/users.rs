@@ -17,7 +17,7 @@ use quorate_api::{Args, Reply};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 use crate::store::users::decode;
@@ -25,7 +25,7 @@ use crate::store::users::decode;
 /// `ACL.PUT name changed keeps rules`: sets a user's rules, if its last change was at revision
 /// `changed` (0 for a new user). Otherwise the reply is nil. `keeps` is 1 if the new rules take no
 /// permission away.
-pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let (name, rules) = (args.at(1), args.at(4));
     let Some(seen) = number::parse_u64(args.at(2)) else { return Ok(Reply::not_an_integer()) };
     let before = on.store.system.users.record(name);
@@ -55,7 +55,7 @@ pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// `ACL.DELETE name ...`: deletes users, and replies with the number that existed.
-pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut deleted = 0;
     for name in args.iter_from(1) {
         if on.store.system.users.record(name).is_some() {

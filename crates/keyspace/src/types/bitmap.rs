@@ -14,14 +14,14 @@ use quorate_api::{Args, CommandId as Id, Reply};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 
 /// The number of bits in the longest string that Redis allows. Larger offsets get Redis's error
 /// text. Quorate's own limit on the length is checked when a string grows.
 const OFFSETS: u64 = 1 << 32;
 
 /// Executes a bitmap write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Setbit => bits::setbit(on, args),
         Id::Bitop => combine::bitop(on, args),
@@ -31,7 +31,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a bitmap read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Getbit => bits::getbit(on, args),
         Id::Bitcount => bits::bitcount(on, args),

@@ -10,7 +10,7 @@ use std::ops::{ControlFlow, Range};
 
 use quorate_engine::{EngineError, FoundValue};
 
-use super::dictionary::{Dictionary, Form, hash};
+use super::dictionary::{CollectionView, Storage, hash};
 
 /// The size of the first batch, which is small because a LIMIT may need only a few members.
 const FIRST_MEMBERS: usize = 32;
@@ -21,7 +21,7 @@ const NAMES_BYTES_MAX: usize = 64 * 1024;
 const VISITS_PER_LOOKUP: usize = 4;
 
 /// Receives a candidate's score, and the value that the candidate has in another set.
-type Matcher<'a> = &'a mut dyn FnMut(&mut f64, &[u8]) -> Result<(), EngineError>;
+type MatchCallback<'a> = &'a mut dyn FnMut(&mut f64, &[u8]) -> Result<(), EngineError>;
 
 struct Candidate {
     hash: u32,
@@ -41,7 +41,7 @@ impl Candidates {
     /// Reads `set` in batches, reduces each batch with `filter`, and passes the remaining members
     /// to `take` in the order of `set`. `score` turns an element's value into its score.
     pub(crate) fn select(
-        set: &Dictionary<'_>,
+        set: &CollectionView<'_>,
         score: impl Fn(&[u8]) -> Result<f64, EngineError>,
         filter: impl Fn(&mut Self) -> Result<(), EngineError>,
         take: &mut dyn FnMut(&[u8], f64) -> ControlFlow<()>,
@@ -50,7 +50,7 @@ impl Candidates {
         loop {
             last = batch.read(set, last.as_deref(), most, &score)?;
             filter(&mut batch)?;
-            if matches!(set.form, Form::Packed { .. }) {
+            if matches!(set.form, Storage::Packed { .. }) {
                 batch.members.sort_unstable_by_key(|it| (it.name.start, it.name.end));
             }
             let mut members = batch.members.iter();
@@ -66,14 +66,14 @@ impl Candidates {
     /// a packed set. Returns the last member if more may follow.
     fn read(
         &mut self,
-        set: &Dictionary<'_>,
+        set: &CollectionView<'_>,
         previous: Option<&[u8]>,
         most: usize,
         score: &impl Fn(&[u8]) -> Result<f64, EngineError>,
     ) -> Result<Option<Vec<u8>>, EngineError> {
         self.names.clear();
         self.members.clear();
-        let is_packed = matches!(set.form, Form::Packed { .. });
+        let is_packed = matches!(set.form, Storage::Packed { .. });
         let mut last = Ok(None);
         let mut add = |name: &[u8], value: &FoundValue<'_>| {
             match score(value) {
@@ -90,7 +90,7 @@ impl Candidates {
             ControlFlow::Break(())
         };
         match (&set.form, previous) {
-            (Form::Spread(spread), Some(name)) => {
+            (Storage::Spread(spread), Some(name)) => {
                 spread.visit_after(set.reader(), name, &mut add)?;
             }
             _ => set.visit(&mut add)?,
@@ -111,8 +111,8 @@ impl Candidates {
     /// Keeps the candidates that `other` has, and calls `matched` once for each of them.
     pub(crate) fn intersect(
         &mut self,
-        other: &Dictionary<'_>,
-        matched: Matcher<'_>,
+        other: &CollectionView<'_>,
+        matched: MatchCallback<'_>,
     ) -> Result<(), EngineError> {
         self.find_in(other, matched)?;
         self.members.retain_mut(|it| std::mem::take(&mut it.is_found));
@@ -120,7 +120,7 @@ impl Candidates {
     }
 
     /// Removes the candidates that `other` has.
-    pub(crate) fn subtract(&mut self, other: &Dictionary<'_>) -> Result<(), EngineError> {
+    pub(crate) fn subtract(&mut self, other: &CollectionView<'_>) -> Result<(), EngineError> {
         self.find_in(other, &mut |_, _| Ok(()))?;
         self.members.retain(|it| !it.is_found);
         Ok(())
@@ -139,7 +139,11 @@ impl Candidates {
     }
 
     /// Marks the candidates that `other` has.
-    fn find_in(&mut self, other: &Dictionary<'_>, matched: Matcher<'_>) -> Result<(), EngineError> {
+    fn find_in(
+        &mut self,
+        other: &CollectionView<'_>,
+        matched: MatchCallback<'_>,
+    ) -> Result<(), EngineError> {
         if self.merge(other, matched)? {
             return Ok(());
         }
@@ -154,22 +158,26 @@ impl Candidates {
 
     /// Marks candidates by visiting the elements of `other` in the batch's range of hashes. Returns
     /// false if there are too many of those, so that the unmarked candidates must be looked up.
-    fn merge(&mut self, other: &Dictionary<'_>, matched: Matcher<'_>) -> Result<bool, EngineError> {
+    fn merge(
+        &mut self,
+        other: &CollectionView<'_>,
+        matched: MatchCallback<'_>,
+    ) -> Result<bool, EngineError> {
         let [first, .., last] = self.members.as_slice() else { return Ok(false) };
         let (first, last) = (first.hash, last.hash);
         let worth = VISITS_PER_LOOKUP * self.members.len();
         // Names can be chosen to crowd a range, so limit the visits as well as their estimate.
         let mut visits_left = match &other.form {
-            Form::Packed { .. } => usize::MAX,
-            Form::Spread(spread) if spread.expected_between(first, last) > worth as u64 => {
+            Storage::Packed { .. } => usize::MAX,
+            Storage::Spread(spread) if spread.expected_between(first, last) > worth as u64 => {
                 return Ok(false);
             }
-            Form::Spread(_) => 2 * worth,
+            Storage::Spread(_) => 2 * worth,
         };
         let (mut at, mut is_complete) = (0, Ok(true));
         let mut mark = |name: &[u8], value: &FoundValue<'_>| {
             let wanted = hash(name);
-            if matches!(other.form, Form::Packed { .. }) {
+            if matches!(other.form, Storage::Packed { .. }) {
                 at = self.members.partition_point(|it| it.hash < wanted);
             }
             while self.members.get(at).is_some_and(|it| it.hash < wanted) {
@@ -191,8 +199,8 @@ impl Candidates {
             ControlFlow::Break(())
         };
         match &other.form {
-            Form::Packed { .. } => other.visit(&mut mark)?,
-            Form::Spread(spread) => spread.visit(other.reader(), first, last, &mut mark)?,
+            Storage::Packed { .. } => other.visit(&mut mark)?,
+            Storage::Spread(spread) => spread.visit(other.reader(), first, last, &mut mark)?,
         }
         is_complete
     }

@@ -3,27 +3,27 @@
 
 use quorate_api::{Args, CommandId, Kind, OwnedArgs};
 use quorate_engine::{EngineError, Reader};
-use quorate_rdb::{self as rdb, GroupPart, Piece};
+use quorate_rdb::{self as rdb, GroupPart, ValuePiece};
 
 use super::pieces::Cursor;
-use super::restoring::{Elements, Target};
+use super::restoring::{TargetKey, ValueArgs};
 use super::{hash, json, list, set, sorted_set, stream, string};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
 
 /// A result whose only possible error is an engine failure.
 pub(crate) type ReadResult<T> = Result<T, EngineError>;
 /// The record tags under one object ID, each with the approximate number of records that have the
 /// tag.
-pub(crate) type Tags = Vec<(u8, u64)>;
+pub(crate) type RecordTags = Vec<(u8, u64)>;
 
-type ReadHandler = fn(&ReadContext<'_>, CommandId, Args<'_>) -> Option<Outcome>;
+type ReadHandler = fn(&ReadContext<'_>, CommandId, Args<'_>) -> Option<CommandResult>;
 
 /// The operations of one data type. No field has a default, so a new type can't be forgotten by a
 /// generic command.
-pub(crate) struct DataType {
+pub(crate) struct TypeOps {
     /// Runs the read commands of this type, including [`Kind::length_command`]. `None` if a value's
     /// length is simply the length of its payload.
     pub(crate) read: Option<ReadHandler>,
@@ -31,28 +31,29 @@ pub(crate) struct DataType {
     pub(crate) encoding: fn(&Record<'_>) -> &'static str,
     /// Returns the auxiliary records that a large value with this object ID has in addition to its
     /// elements. A type whose elements share records also returns their tag.
-    pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> ReadResult<Tags>,
+    pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> ReadResult<RecordTags>,
     /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should reply in the same
     /// form as a stream.
-    pub(crate) content: fn(&ReadContext<'_>, &Record<'_>) -> Outcome,
+    pub(crate) content: fn(&ReadContext<'_>, &Record<'_>) -> CommandResult,
     pub(crate) rdb: rdb::Kind,
     /// The number of elements that the value has in an RDB file; `None` if its outline is known
     /// only after reading its pieces.
     pub(crate) rdb_elements: fn(&dyn Reader, &Record<'_>) -> ReadResult<Option<u64>>,
     /// The next piece, which may be empty; `None` after the last.
-    pub(crate) next_piece: fn(&mut Cursor, &dyn Reader, &Record<'_>) -> ReadResult<Option<Piece>>,
+    pub(crate) next_piece:
+        fn(&mut Cursor, &dyn Reader, &Record<'_>) -> ReadResult<Option<ValuePiece>>,
     /// After the last piece: the next part of a consumer group.
     pub(crate) next_group_part:
         fn(&mut Cursor, &dyn Reader, &Record<'_>) -> ReadResult<Option<GroupPart>>,
     /// True if a client may restore these elements. `restore` detects other errors before it
     /// writes.
-    pub(crate) are_valid: fn(Elements<'_>) -> bool,
+    pub(crate) are_valid: fn(ValueArgs<'_>) -> bool,
     /// Writes the elements and the deadline of a value.
     pub(crate) restore:
-        fn(&mut WriteContext<'_>, Target<'_>, Elements<'_>) -> Result<(), EarlyExit>,
+        fn(&mut WriteContext<'_>, TargetKey<'_>, ValueArgs<'_>) -> Result<(), EarlyExit>,
 }
 
-impl DataType {
+impl TypeOps {
     pub(crate) fn of(kind: Kind) -> &'static Self {
         match kind {
             Kind::String => &string::TYPE,
@@ -68,8 +69,8 @@ impl DataType {
 
 /// The reply of STRLEN, HLEN or the like for `key`, or `None` if the length is simply that of the
 /// payload. The lookup does not count as a keyspace hit.
-pub(crate) fn length(on: &ReadContext<'_>, kind: Kind, key: &[u8]) -> Option<Outcome> {
-    let read = DataType::of(kind).read?;
+pub(crate) fn length(on: &ReadContext<'_>, kind: Kind, key: &[u8]) -> Option<CommandResult> {
+    let read = TypeOps::of(kind).read?;
     let (args, hits) = (OwnedArgs::new([&b""[..], key]), on.met.hits.get());
     let length = read(on, kind.length_command(), args.as_args());
     on.met.hits.set(hits);

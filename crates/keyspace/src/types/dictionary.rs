@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed;
 use crate::layout::codec::Decoder;
-use crate::layout::copies::CopyArena;
+use crate::layout::copies::ReplyArena;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::store::hint;
@@ -31,7 +31,7 @@ const BY_NAME: u8 = 0;
 
 /// The metadata of a large collection, which stores each element in a separate record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LargeMeta {
+pub(crate) struct CollectionMeta {
     /// The object ID of the element records.
     pub(crate) object: u64,
     /// The number of elements.
@@ -42,7 +42,7 @@ pub(crate) struct LargeMeta {
     pub(crate) top_level: u8,
 }
 
-impl LargeMeta {
+impl CollectionMeta {
     /// Encodes the payload of the key's record.
     pub(crate) fn encode(&self) -> KeyBuf {
         let mut payload = KeyBuf::EMPTY;
@@ -56,7 +56,7 @@ impl LargeMeta {
         payload
     }
 
-    /// The reverse of [`LargeMeta::encode`].
+    /// The reverse of [`CollectionMeta::encode`].
     pub(crate) fn decode(payload: &[u8]) -> Result<Self, EngineError> {
         let mut decoder = Decoder::new(payload);
         let decoded = (|| {
@@ -155,13 +155,13 @@ pub(crate) fn hash(name: &[u8]) -> u32 {
 /// Receives elements, each with its name and value; `Break` ends the visit.
 pub(crate) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<()>;
 
-pub(crate) struct Dictionary<'a> {
+pub(crate) struct CollectionView<'a> {
     reader: &'a dyn Reader,
-    pub(crate) form: Form<'a>,
+    pub(crate) form: Storage<'a>,
 }
 
 /// How the elements are stored.
-pub(crate) enum Form<'a> {
+pub(crate) enum Storage<'a> {
     /// The elements are packed into the key's record.
     Packed {
         /// The packed elements.
@@ -170,39 +170,39 @@ pub(crate) enum Form<'a> {
         count: u64,
     },
     /// Each element is stored in a separate record.
-    Spread(LargeMeta),
+    Spread(CollectionMeta),
 }
 
-impl<'a> Dictionary<'a> {
+impl<'a> CollectionView<'a> {
     /// The elements of the collection with this record.
     pub(crate) fn of(reader: &'a dyn Reader, record: &'a Record<'_>) -> Result<Self, EngineError> {
         let bytes = record.payload();
         let form = if record.head().is_spread {
-            Form::Spread(LargeMeta::decode(bytes)?)
+            Storage::Spread(CollectionMeta::decode(bytes)?)
         } else {
-            Form::Packed { bytes, count: packed::count(bytes)? as u64 }
+            Storage::Packed { bytes, count: packed::count(bytes)? as u64 }
         };
         Ok(Self { reader, form })
     }
 
-    pub(crate) fn new(reader: &'a dyn Reader, form: Form<'a>) -> Self {
+    pub(crate) fn new(reader: &'a dyn Reader, form: Storage<'a>) -> Self {
         Self { reader, form }
     }
 
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
-            Form::Packed { count, .. } => *count,
-            Form::Spread(spread) => spread.count,
+            Storage::Packed { count, .. } => *count,
+            Storage::Spread(spread) => spread.count,
         }
     }
 
     /// The value of the element called `name`.
     pub(crate) fn get(&self, name: &[u8]) -> Result<Option<FoundValue<'a>>, EngineError> {
         match &self.form {
-            Form::Packed { bytes, .. } => {
+            Storage::Packed { bytes, .. } => {
                 Ok(packed::find(bytes, name).map(|element| FoundValue::Small(element.value)))
             }
-            Form::Spread(spread) => self.reader.get(spread.key(name).as_slice()),
+            Storage::Spread(spread) => self.reader.get(spread.key(name).as_slice()),
         }
     }
 
@@ -210,7 +210,7 @@ impl<'a> Dictionary<'a> {
     /// has reached its `nth` element, and `names` are the elements from there on.
     #[inline]
     pub(crate) fn expect(&self, nth: usize, names: impl ExactSizeIterator<Item: AsRef<[u8]>>) {
-        if let Form::Spread(spread) = &self.form
+        if let Storage::Spread(spread) = &self.form
             && nth.is_multiple_of(hint::EXPECTED_MAX)
             && names.len() > 2
         {
@@ -221,7 +221,7 @@ impl<'a> Dictionary<'a> {
     /// Visits all elements.
     pub(crate) fn visit(&self, visitor: Visitor<'_>) -> Result<(), EngineError> {
         match &self.form {
-            Form::Packed { bytes, .. } => {
+            Storage::Packed { bytes, .. } => {
                 for element in packed::elements(bytes) {
                     if visitor(element.name, &FoundValue::Small(element.value)).is_break() {
                         break;
@@ -229,7 +229,7 @@ impl<'a> Dictionary<'a> {
                 }
                 Ok(())
             }
-            Form::Spread(spread) => spread.visit(self.reader, 0, u32::MAX, visitor),
+            Storage::Spread(spread) => spread.visit(self.reader, 0, u32::MAX, visitor),
         }
     }
 
@@ -242,7 +242,7 @@ impl<'a> Dictionary<'a> {
         count: usize,
         take: &mut dyn FnMut(&[u8], &FoundValue<'_>),
     ) -> Result<u64, EngineError> {
-        let Form::Spread(spread) = &self.form else {
+        let Storage::Spread(spread) = &self.form else {
             // A packed collection is returned all at once. A cursor into it would become invalid if
             // the elements moved to separate records.
             self.visit(&mut |name, value| {
@@ -274,7 +274,7 @@ impl<'a> Dictionary<'a> {
 /// Returns an array with one reply for each name from argument 2 on. `reply` gets the name and the
 /// element's value, which is `None` if the element or the whole `collection` is missing.
 pub(crate) fn reply_each(
-    collection: Option<&Dictionary<'_>>,
+    collection: Option<&CollectionView<'_>>,
     args: Args<'_>,
     reply: impl Fn(&[u8], Option<FoundValue<'_>>) -> Result<Reply, EngineError>,
 ) -> Result<Reply, EngineError> {
@@ -287,7 +287,7 @@ pub(crate) fn reply_each(
 }
 
 /// An element's value as a reply. A small one is copied, as in [`Record::reply`].
-pub(crate) fn reply(value: &FoundValue<'_>, copies: &CopyArena) -> Reply {
+pub(crate) fn reply(value: &FoundValue<'_>, copies: &ReplyArena) -> Reply {
     copies.count_element(value.len());
     Reply::Bulk(copies.keep(value))
 }

@@ -4,20 +4,20 @@
 use quorate_api::{CommandId, Kind};
 use quorate_engine::{EngineError, FoundValue};
 
-use super::dictionary::{self, Dictionary, LargeMeta};
+use super::dictionary::{self, CollectionMeta, CollectionView};
 use super::gathered::MemberBuffer;
 use super::packed;
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
-use crate::layout::record::{Encoding, Head, RecordSummary};
+use crate::layout::record::{Encoding, RecordHeader, RecordSummary};
 use crate::store::KeyLocation;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 
 /// The maximum element length at which Redis stores a collection in its compact encoding.
 const COMPACT_BYTES_MAX: usize = 64;
 
 /// The maximum number of elements at which Redis stores a collection in its compact encoding.
-fn compact_elements_max(head: &Head) -> u64 {
+fn compact_elements_max(head: &RecordHeader) -> u64 {
     match (head.kind, head.encoding) {
         // For a set of integers, the limit is higher.
         (Kind::Hash, _) | (Kind::Set, Encoding::Auto) => 512,
@@ -25,11 +25,11 @@ fn compact_elements_max(head: &Head) -> u64 {
     }
 }
 
-pub(crate) struct Editor<'k> {
+pub(crate) struct CollectionEditor<'k> {
     place: KeyLocation<'k>,
     old: Option<RecordSummary>,
-    head: Head,
-    pub(super) form: Form,
+    head: RecordHeader,
+    pub(super) form: Storage,
     changed: bool,
     /// True if the command has removed expired fields from this hash. Closing then emits
     /// `hexpired`.
@@ -37,12 +37,12 @@ pub(crate) struct Editor<'k> {
 }
 
 /// How the collection's elements are stored.
-pub(super) enum Form {
+pub(super) enum Storage {
     Packed { bytes: Vec<u8>, count: usize },
-    Spread(LargeMeta),
+    Spread(CollectionMeta),
 }
 
-impl<'k> Editor<'k> {
+impl<'k> CollectionEditor<'k> {
     /// Opens the collection at `key`. A missing key gives an empty collection, and a key of another
     /// type gives the WRONGTYPE error.
     pub(crate) fn open(
@@ -55,10 +55,13 @@ impl<'k> Editor<'k> {
         let found = on.find_collection(&place, kind, |record| {
             let payload = record.payload();
             if record.head().is_spread {
-                return LargeMeta::decode(payload).map(Form::Spread);
+                return CollectionMeta::decode(payload).map(Storage::Spread);
             }
             bytes.extend_from_slice(payload);
-            Ok(Form::Packed { count: packed::count(payload)?, bytes: std::mem::take(&mut bytes) })
+            Ok(Storage::Packed {
+                count: packed::count(payload)?,
+                bytes: std::mem::take(&mut bytes),
+            })
         })?;
         let Some((old, head, form)) = found else {
             return Ok(Self::with(on, place, None, kind, bytes));
@@ -89,11 +92,11 @@ impl<'k> Editor<'k> {
     ) -> Self {
         // The old record must be removed, even if the new collection stays empty.
         let changed = old.is_some();
-        let form = Form::Packed { bytes, count: 0 };
+        let form = Storage::Packed { bytes, count: 0 };
         Self {
             place,
             old,
-            head: Head::new(kind, on.revision),
+            head: RecordHeader::new(kind, on.revision),
             form,
             changed,
             has_lost_fields: false,
@@ -108,10 +111,10 @@ impl<'k> Editor<'k> {
 
     /// Returns the object ID and the number of elements, if the elements are stored in separate
     /// records.
-    pub(crate) fn spread(&self) -> Option<LargeMeta> {
+    pub(crate) fn spread(&self) -> Option<CollectionMeta> {
         match &self.form {
-            Form::Packed { .. } => None,
-            Form::Spread(spread) => Some(*spread),
+            Storage::Packed { .. } => None,
+            Storage::Spread(spread) => Some(*spread),
         }
     }
 
@@ -133,20 +136,20 @@ impl<'k> Editor<'k> {
 
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
-            Form::Packed { count, .. } => *count as u64,
-            Form::Spread(spread) => spread.count,
+            Storage::Packed { count, .. } => *count as u64,
+            Storage::Spread(spread) => spread.count,
         }
     }
 
     /// Returns a read-only view of the elements.
-    pub(crate) fn dictionary<'a>(&'a self, on: &'a WriteContext<'_>) -> Dictionary<'a> {
+    pub(crate) fn dictionary<'a>(&'a self, on: &'a WriteContext<'_>) -> CollectionView<'a> {
         let form = match &self.form {
-            Form::Packed { bytes, count } => {
-                dictionary::Form::Packed { bytes, count: *count as u64 }
+            Storage::Packed { bytes, count } => {
+                dictionary::Storage::Packed { bytes, count: *count as u64 }
             }
-            Form::Spread(spread) => dictionary::Form::Spread(*spread),
+            Storage::Spread(spread) => dictionary::Storage::Spread(*spread),
         };
-        Dictionary::new(on.store.engine(), form)
+        CollectionView::new(on.store.engine(), form)
     }
 
     /// Notes that the set has a member that is not a number.
@@ -158,7 +161,7 @@ impl<'k> Editor<'k> {
 
     /// Removes all elements at once.
     pub(crate) fn clear(&mut self) {
-        self.form = Form::Packed { bytes: Vec::new(), count: 0 };
+        self.form = Storage::Packed { bytes: Vec::new(), count: 0 };
         self.changed = true;
     }
 
@@ -169,14 +172,14 @@ impl<'k> Editor<'k> {
         name: &[u8],
     ) -> Result<Option<FoundValue<'a>>, EngineError> {
         match &self.form {
-            Form::Packed { bytes, .. } => {
+            Storage::Packed { bytes, .. } => {
                 Ok(packed::find(bytes, name).map(|element| FoundValue::Small(element.value)))
             }
-            Form::Spread(spread) => on.store.engine().get(spread.key(name).as_slice()),
+            Storage::Spread(spread) => on.store.engine().get(spread.key(name).as_slice()),
         }
     }
 
-    /// As [`Dictionary::expect`].
+    /// As [`CollectionView::expect`].
     #[inline]
     pub(crate) fn expect(
         &self,
@@ -195,12 +198,12 @@ impl<'k> Editor<'k> {
         value: &[u8],
     ) -> Result<bool, EngineError> {
         let (replaced, added) = match &self.form {
-            Form::Packed { bytes, .. } => {
+            Storage::Packed { bytes, .. } => {
                 let found = packed::find(bytes, name).map(|element| element.range());
                 let added = usize::from(found.is_none());
                 (found, added)
             }
-            Form::Spread(_) => (None, 0),
+            Storage::Spread(_) => (None, 0),
         };
         self.make_space(
             on,
@@ -210,14 +213,14 @@ impl<'k> Editor<'k> {
             value,
         )?;
         let was_there = match &mut self.form {
-            Form::Packed { bytes, count } => {
+            Storage::Packed { bytes, count } => {
                 let is_new = replaced.is_none();
                 let range = replaced.unwrap_or(bytes.len()..bytes.len());
                 packed::replace(bytes, range, name, value);
                 *count += usize::from(is_new);
                 !is_new
             }
-            Form::Spread(spread) => {
+            Storage::Spread(spread) => {
                 let key = spread.key(name);
                 let was_there = on.store.engine().get(key.as_slice())?.is_some();
                 on.store.put_copy(key.as_slice(), value)?;
@@ -236,7 +239,7 @@ impl<'k> Editor<'k> {
         name: &[u8],
         value: &[u8],
     ) -> Result<bool, EngineError> {
-        let Form::Spread(spread) = &mut self.form else {
+        let Storage::Spread(spread) = &mut self.form else {
             return Ok(self.get(on, name)?.is_none() && !self.put(on, name, value)?);
         };
         let key = spread.key(name);
@@ -273,7 +276,7 @@ impl<'k> Editor<'k> {
             longest = longest.max(name.len());
         }
         spread.count = members.len() as u64;
-        self.form = Form::Spread(spread);
+        self.form = Storage::Spread(spread);
         self.note_size(longest);
         Ok(())
     }
@@ -285,13 +288,13 @@ impl<'k> Editor<'k> {
         name: &[u8],
     ) -> Result<bool, EngineError> {
         match &mut self.form {
-            Form::Packed { bytes, count } => {
+            Storage::Packed { bytes, count } => {
                 let Some(element) = packed::find(bytes, name) else { return Ok(false) };
                 let range = element.range();
                 bytes.drain(range);
                 *count -= 1;
             }
-            Form::Spread(spread) => {
+            Storage::Spread(spread) => {
                 let key = spread.key(name);
                 if on.store.engine().get(key.as_slice())?.is_none() {
                     return Ok(false);
@@ -310,7 +313,9 @@ impl<'k> Editor<'k> {
         on: &mut WriteContext<'_>,
         name: &[u8],
     ) -> Result<(), EngineError> {
-        let Form::Spread(spread) = &mut self.form else { return self.remove(on, name).map(drop) };
+        let Storage::Spread(spread) = &mut self.form else {
+            return self.remove(on, name).map(drop);
+        };
         on.store.delete(spread.key(name).as_slice())?;
         spread.count -= 1;
         self.changed = true;
@@ -327,7 +332,7 @@ impl<'k> Editor<'k> {
         name: &[u8],
         value: &[u8],
     ) -> Result<(), EngineError> {
-        let Form::Packed { bytes, count } = &self.form else { return Ok(()) };
+        let Storage::Packed { bytes, count } = &self.form else { return Ok(()) };
         let total = bytes.len() - freed + packed::weight(name, value);
         if packed::is_small(count + added, total) {
             return Ok(());
@@ -339,18 +344,18 @@ impl<'k> Editor<'k> {
     pub(crate) fn make_spread(
         &mut self,
         on: &mut WriteContext<'_>,
-    ) -> Result<LargeMeta, EngineError> {
+    ) -> Result<CollectionMeta, EngineError> {
         let (bytes, count) = match &self.form {
-            Form::Packed { bytes, count } => (bytes, *count as u64),
-            Form::Spread(spread) => return Ok(*spread),
+            Storage::Packed { bytes, count } => (bytes, *count as u64),
+            Storage::Spread(spread) => return Ok(*spread),
         };
         // One command never creates two large collections, so its revision is a unique id for this
         // one.
-        let spread = LargeMeta { object: on.revision, count, fences: 0, top_level: 0 };
+        let spread = CollectionMeta { object: on.revision, count, fences: 0, top_level: 0 };
         for element in packed::elements(bytes) {
             on.store.put_copy(spread.key(element.name).as_slice(), element.value)?;
         }
-        self.form = Form::Spread(spread);
+        self.form = Storage::Spread(spread);
         Ok(spread)
     }
 
@@ -374,7 +379,7 @@ impl<'k> Editor<'k> {
     pub(crate) fn close_as(
         self,
         on: &mut WriteContext<'_>,
-        event: Event,
+        event: KeyspaceEvent,
     ) -> Result<(), EngineError> {
         self.close_with(on, &[Some(event)])
     }
@@ -400,27 +405,27 @@ impl<'k> Editor<'k> {
     pub(crate) fn close_with(
         self,
         on: &mut WriteContext<'_>,
-        events: &[Option<Event>],
+        events: &[Option<KeyspaceEvent>],
     ) -> Result<(), EngineError> {
         let is_empty = self.len() == 0;
         let Self { place, old, head, form, changed, has_lost_fields } = self;
-        let head = Head { revision: on.revision, ..head };
+        let head = RecordHeader { revision: on.revision, ..head };
         match form {
-            Form::Packed { bytes, .. } => {
+            Storage::Packed { bytes, .. } => {
                 if changed && !is_empty {
-                    let head = Head { is_spread: false, ..head };
+                    let head = RecordHeader { is_spread: false, ..head };
                     on.store.write_whole(&place, old.as_ref(), head, &bytes)?;
                 }
                 on.store.keep_elements(bytes);
             }
-            Form::Spread(spread) if changed && !is_empty => {
-                let head = Head { is_spread: true, ..head };
+            Storage::Spread(spread) if changed && !is_empty => {
+                let head = RecordHeader { is_spread: true, ..head };
                 on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_slice())?;
             }
-            Form::Spread(_) => {}
+            Storage::Spread(_) => {}
         }
         if on.store.tells_any() && changed && (old.is_some() || !is_empty) {
-            let expired = has_lost_fields.then_some(Event::hash("hexpired"));
+            let expired = has_lost_fields.then_some(KeyspaceEvent::hash("hexpired"));
             expired.iter().chain(events.iter().flatten()).for_each(|it| on.notify(&place, *it));
         }
         match old {

@@ -15,10 +15,10 @@ use quorate_api::{Args, CommandId as Id};
 pub(crate) use self::data_type::TYPE;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 
 /// Executes a hash write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Hset | Id::Hmset => change::hset(on, id, args),
         Id::Hsetnx => change::hsetnx(on, args),
@@ -35,7 +35,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a hash read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Hget => read::hget(on, args),
         Id::Hmget => read::hmget(on, args),

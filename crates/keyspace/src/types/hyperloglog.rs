@@ -21,10 +21,10 @@ use quorate_engine::Patch;
 use crate::context::applying::WriteContext;
 use crate::context::estimates::ValueVersion;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::{Encoding, Record};
 use crate::store::KeyLocation;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 use crate::types::string::range::put_parts;
 use registers::Registers;
 use sketch::{Sketch, Update};
@@ -33,7 +33,7 @@ use sketch::{Sketch, Update};
 const MERGE_RECORDS: u64 = 24;
 
 /// Executes a HyperLogLog write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Pfadd => pfadd(on, args),
         Id::Pfmerge => pfmerge(on, args),
@@ -42,7 +42,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a HyperLogLog read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     (id == Id::Pfcount).then(|| pfcount(on, args))
 }
 
@@ -61,12 +61,12 @@ fn put(
 ) -> Result<(), EarlyExit> {
     let head = on.string_head(Encoding::Raw, old.and_then(Record::expire_ms));
     on.write_string_as(place, old.map(Record::brief), head, new)?;
-    on.notify(place, Event::string("pfadd"));
+    on.notify(place, KeyspaceEvent::string("pfadd"));
     Ok(())
 }
 
 /// PFADD key [element [element ...]].
-fn pfadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+fn pfadd(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
     let before = old.as_ref().map(sketch).transpose()?;
@@ -81,7 +81,7 @@ fn pfadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             let head = before.head();
             let mut patches = vec![Patch { offset: 0, bytes: &head }];
             patches.extend(change.bytes.iter().map(|(at, bytes)| Patch { offset: *at, bytes }));
-            put_parts(on, &place, old, &patches, Event::string("pfadd"))?;
+            put_parts(on, &place, old, &patches, KeyspaceEvent::string("pfadd"))?;
         }
     }
     Ok(Reply::Int(1))
@@ -94,7 +94,7 @@ fn distinct(args: Args<'_>) -> impl Iterator<Item = &[u8]> {
 }
 
 /// PFCOUNT key [key ...].
-fn pfcount(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+fn pfcount(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     if args.len() == 2 {
         return count_one(on, args.at(1)).map(Reply::Int);
     }
@@ -129,7 +129,7 @@ fn count_one(on: &ReadContext<'_>, key: &[u8]) -> Result<i64, EarlyExit> {
 }
 
 /// PFMERGE destkey [sourcekey [sourcekey ...]].
-fn pfmerge(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+fn pfmerge(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let (mut all, mut is_dense) = (Registers::ZERO, false);
     for key in distinct(args) {
         let place = on.place(key);

@@ -23,11 +23,11 @@ pub(crate) use self::memory::memory_bound;
 pub(crate) use self::stored::root;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 
 /// Executes a write of the JSON family.
 #[inline(never)]
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     work::in_write(on, |on, budget| match id {
         Id::JsonSet => set::set(on, args, budget),
         Id::JsonMset => set::mset(on, args, budget),
@@ -38,7 +38,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
 
 /// Executes a read of the JSON family.
 #[inline(never)]
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     work::in_read(on, |budget| match id {
         Id::JsonGet => get::get(on, args, budget),
         Id::JsonMget => get::mget(on, args, budget),

@@ -2,7 +2,7 @@
 //!
 //! Like other small collections, a small list is stored in the key's record ([`small`]). A large
 //! list has separate records for long elements and for chunks of short elements ([`large`]). The
-//! commands use [`View`] and [`ListEditor`], which hide the difference.
+//! commands use [`ListView`] and [`ListEditor`], which hide the difference.
 
 mod change;
 mod chunk;
@@ -20,10 +20,10 @@ pub(crate) use self::data_type::TYPE;
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 
 /// Executes a list write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx => change::push(on, id, args),
         Id::Lpop | Id::Rpop => change::pop(on, id, args),
@@ -33,8 +33,8 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
         Id::Ltrim => change::ltrim(on, args),
         Id::Lmove | Id::Rpoplpush => change::lmove(on, id, args),
         Id::Lmpop => change::lmpop(on, 1, args),
-        Id::Blpop => change::bpop(on, End::Left, args),
-        Id::Brpop => change::bpop(on, End::Right, args),
+        Id::Blpop => change::bpop(on, ListEnd::Left, args),
+        Id::Brpop => change::bpop(on, ListEnd::Right, args),
         Id::Blmove | Id::Brpoplpush => change::bmove(on, id, args),
         Id::Blmpop => change::bmpop(on, args),
         Id::ListReturn => change::return_elements(on, args),
@@ -44,7 +44,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a list read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Llen => read::llen(on, args),
         Id::Lindex => read::lindex(on, args),
@@ -56,14 +56,14 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
 
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum ListEnd {
     /// The end with element 0.
     Left,
     /// The end with the last element.
     Right,
 }
 
-impl End {
+impl ListEnd {
     fn opposite(self) -> Self {
         self.pick(Self::Right, Self::Left)
     }
@@ -118,7 +118,7 @@ fn range_of(start: i64, stop: i64, count: u64) -> (u64, u64) {
 }
 
 pub(crate) use editing::ListEditor;
-pub(crate) use view::View;
+pub(crate) use view::ListView;
 
 #[cfg(test)]
 pub(crate) mod tests;

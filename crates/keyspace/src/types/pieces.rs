@@ -3,12 +3,12 @@
 use std::ops::ControlFlow;
 
 use quorate_engine::{EngineError, FoundValue, Reader};
-use quorate_rdb::{Field, GroupPart, Piece, PieceSize, ValueSummary};
+use quorate_rdb::{Field, GroupPart, PieceSize, ValuePiece, ValueSummary};
 
-use super::data_type::DataType;
-use super::dictionary::{self, Dictionary, Form};
+use super::data_type::TypeOps;
+use super::dictionary::{self, CollectionView, Storage};
 use super::stream;
-use crate::context::expiry::Now;
+use crate::context::expiry::CommandTime;
 use crate::layout::record::Record;
 
 /// Where the next piece begins.
@@ -18,7 +18,7 @@ pub(crate) struct Cursor {
     pub(super) stream: stream::Cursor,
     pub(super) is_over: bool,
     /// Fields that have expired at this time are left out.
-    pub(super) now: Now,
+    pub(super) now: CommandTime,
 }
 
 /// The outline of a value; `None` if it is known only after reading the value's pieces.
@@ -26,12 +26,12 @@ pub(crate) fn outline(
     reader: &dyn Reader,
     record: &Record<'_>,
 ) -> Result<Option<ValueSummary>, EngineError> {
-    let of = DataType::of(record.kind());
+    let of = TypeOps::of(record.kind());
     Ok((of.rdb_elements)(reader, record)?.map(|elements| ValueSummary::plain(of.rdb, elements)))
 }
 
 impl Cursor {
-    pub(crate) fn new(now: Now) -> Self {
+    pub(crate) fn new(now: CommandTime) -> Self {
         Self { at: 0, stream: stream::Cursor::default(), is_over: false, now }
     }
 
@@ -40,11 +40,12 @@ impl Cursor {
         &mut self,
         reader: &dyn Reader,
         record: &Record<'_>,
-    ) -> Result<Option<Piece>, EngineError> {
+    ) -> Result<Option<ValuePiece>, EngineError> {
         while !self.is_over {
-            match (DataType::of(record.kind()).next_piece)(self, reader, record)? {
+            match (TypeOps::of(record.kind()).next_piece)(self, reader, record)? {
                 // Skip empty pieces, except a stream's counters, which never have elements.
-                Some(piece) if piece.elements() == 0 && !matches!(piece, Piece::Counters(_)) => {}
+                Some(piece)
+                    if piece.elements() == 0 && !matches!(piece, ValuePiece::Counters(_)) => {}
                 piece => return Ok(piece),
             }
         }
@@ -57,7 +58,7 @@ impl Cursor {
         reader: &dyn Reader,
         record: &Record<'_>,
     ) -> Result<Option<GroupPart>, EngineError> {
-        (DataType::of(record.kind()).next_group_part)(self, reader, record)
+        (TypeOps::of(record.kind()).next_group_part)(self, reader, record)
     }
 
     /// Returns the next names and values. Elements whose names have the same hash are returned
@@ -68,7 +69,7 @@ impl Cursor {
         record: &Record<'_>,
     ) -> Result<Vec<Field>, EngineError> {
         let (mut all, mut fill, mut next) = (Vec::<Field>::new(), PieceSize::default(), None);
-        let dictionary = Dictionary::of(reader, record)?;
+        let dictionary = CollectionView::of(reader, record)?;
         let is_spread = record.head().is_spread;
         let mut take = |name: &[u8], value: &FoundValue<'_>| {
             if is_spread && fill.is_full() {
@@ -83,8 +84,8 @@ impl Cursor {
             ControlFlow::Continue(())
         };
         match dictionary.form {
-            Form::Packed { .. } => dictionary.visit(&mut take)?,
-            Form::Spread(spread) => {
+            Storage::Packed { .. } => dictionary.visit(&mut take)?,
+            Storage::Spread(spread) => {
                 let first = u32::try_from(self.at).unwrap_or(u32::MAX);
                 spread.visit(reader, first, u32::MAX, &mut take)?;
             }

@@ -15,7 +15,7 @@ use quorate_api::Reply;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_engine::{EngineError, Reader};
 
-use super::dictionary::{Dictionary, Element, Form, LargeMeta};
+use super::dictionary::{CollectionMeta, CollectionView, Element, Storage};
 use super::packed;
 use crate::context::reading::ReadContext;
 use crate::context::stop::EarlyExit;
@@ -74,23 +74,23 @@ impl ReadContext<'_> {
 
 /// Picks one element at random. Returns `None` if the collection is empty.
 pub(crate) fn one(
-    of: &Dictionary<'_>,
+    of: &CollectionView<'_>,
     chance: &mut SplitMix,
 ) -> Result<Option<Element>, EngineError> {
     match &of.form {
-        Form::Packed { count: 0, .. } => Ok(None),
-        Form::Packed { bytes, count } => {
+        Storage::Packed { count: 0, .. } => Ok(None),
+        Storage::Packed { bytes, count } => {
             let nth = usize::try_from(chance.below(*count)).unwrap_or_default();
             let found = packed::elements(bytes).nth(nth);
             Ok(found.map(|it| (it.name.to_vec(), it.value.to_vec().into())))
         }
-        Form::Spread(spread) => of_spread(of, spread, chance),
+        Storage::Spread(spread) => of_spread(of, spread, chance),
     }
 }
 
 fn of_spread(
-    of: &Dictionary<'_>,
-    spread: &LargeMeta,
+    of: &CollectionView<'_>,
+    spread: &CollectionMeta,
     chance: &mut SplitMix,
 ) -> Result<Option<Element>, EngineError> {
     if spread.count == 0 {
@@ -122,7 +122,10 @@ fn draws(count: u64, chance: &mut SplitMix) -> impl Iterator<Item = ([u32; 2], u
 
 /// Tells the engine which records [`one`] will probably read from each of these collections, given
 /// the random generator that it will use.
-pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (LargeMeta, SplitMix)>) {
+pub(crate) fn expect(
+    reader: &dyn Reader,
+    upcoming: impl Iterator<Item = (CollectionMeta, SplitMix)>,
+) {
     let mut places = Vec::with_capacity(3 * EXPECTED_MAX);
     for (spread, mut chance) in upcoming {
         for ([first, _], before) in draws(spread.count, &mut chance) {
@@ -139,7 +142,7 @@ pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (LargeM
 
 /// Picks `count` distinct elements, or all elements if the collection has no more than that.
 pub(crate) fn different(
-    of: &Dictionary<'_>,
+    of: &CollectionView<'_>,
     count: u64,
     cost: DrawCost,
     chance: &mut SplitMix,
@@ -175,7 +178,7 @@ pub(crate) fn different(
 
 /// Picks `count` elements independently, so repeats are possible.
 pub(crate) fn repeated(
-    of: &Dictionary<'_>,
+    of: &CollectionView<'_>,
     count: u64,
     cost: DrawCost,
     chance: &mut SplitMix,

@@ -3,7 +3,7 @@
 
 use quorate_api::{Args, CommandId, Kind, Reply, command};
 
-use super::editing::Editor;
+use super::editing::CollectionEditor;
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
 use crate::layout::record::RecordSummary;
@@ -21,7 +21,7 @@ pub(crate) enum ReplaceMode {
 }
 
 /// The key that is restored.
-pub(crate) struct Target<'k> {
+pub(crate) struct TargetKey<'k> {
     pub(crate) place: KeyLocation<'k>,
     pub(crate) old: ReplaceMode,
     pub(crate) expire_ms: Option<u64>,
@@ -29,14 +29,14 @@ pub(crate) struct Target<'k> {
 
 /// The arguments that name a value's type and list its elements.
 #[derive(Clone, Copy)]
-pub(crate) struct Elements<'a> {
+pub(crate) struct ValueArgs<'a> {
     pub(crate) kind: Kind,
     pub(super) has_times: bool,
     pub(super) args: Args<'a>,
     pub(super) first: usize,
 }
 
-impl<'a> Elements<'a> {
+impl<'a> ValueArgs<'a> {
     /// Parses the type name in argument `at`; `None` for an unknown type, and for a string, which
     /// is restored by SET. A type that is newer than the cluster `format` counts as unknown, so
     /// that older members produce the same reply.
@@ -51,19 +51,19 @@ impl<'a> Elements<'a> {
     }
 }
 
-impl<'k> Target<'k> {
+impl<'k> TargetKey<'k> {
     /// Opens the key for `elements` that have names: those of a set, a sorted set or a hash.
     pub(super) fn edit(
         self,
         on: &mut WriteContext<'_>,
-        Elements { kind, has_times, args, first }: Elements<'_>,
-    ) -> Result<Editor<'k>, EarlyExit> {
+        ValueArgs { kind, has_times, args, first }: ValueArgs<'_>,
+    ) -> Result<CollectionEditor<'k>, EarlyExit> {
         if !args.len().saturating_sub(first).is_multiple_of(2 + usize::from(has_times)) {
             return Err(Reply::syntax().into());
         }
         let mut collection = match self.old {
-            ReplaceMode::Replaced(old) => Editor::new(on, self.place, old, kind),
-            ReplaceMode::Kept => Editor::open(on, self.place.key, kind)?,
+            ReplaceMode::Replaced(old) => CollectionEditor::new(on, self.place, old, kind),
+            ReplaceMode::Kept => CollectionEditor::open(on, self.place.key, kind)?,
         };
         collection.expire_at(self.expire_ms);
         Ok(collection)

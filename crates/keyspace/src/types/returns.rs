@@ -5,7 +5,7 @@ use quorate_api::{Kind, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::applying::WriteContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::record::RecordSummary;
 use crate::store::{KeyLocation, tombstones};
 
@@ -30,8 +30,8 @@ pub(super) fn remove_emptied(
 pub(super) fn with_former_expiry(
     on: &mut WriteContext<'_>,
     key: &[u8],
-    put_back: impl FnOnce(&mut WriteContext<'_>) -> Outcome,
-) -> Outcome {
+    put_back: impl FnOnce(&mut WriteContext<'_>) -> CommandResult,
+) -> CommandResult {
     let place = on.place(key);
     let expire_ms = match on.find_brief(&place)? {
         Some(_) => None,

@@ -1,15 +1,15 @@
 //! Implements HSCAN, SSCAN and ZSCAN, and parses the cursors and options that they share with SCAN.
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, FoundValue};
 
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::glob;
-use crate::layout::list_reply::ListReply;
-use crate::types::dictionary::Dictionary;
+use crate::layout::list_reply::ListReplyBuilder;
+use crate::types::dictionary::CollectionView;
 
 /// How many index entries a call reads by default (as Redis).
 const COUNT_DEFAULT: usize = 10;
@@ -118,11 +118,15 @@ pub(crate) fn elements(
     on: &ReadContext<'_>,
     args: Args<'_>,
     kind: Kind,
-    take: impl Fn(&[u8], Option<&FoundValue<'_>>, &mut ListReply<'_>) -> Result<(), EngineError>,
-) -> Outcome {
+    take: impl Fn(
+        &[u8],
+        Option<&FoundValue<'_>>,
+        &mut ListReplyBuilder<'_>,
+    ) -> Result<(), EngineError>,
+) -> CommandResult {
     let cursor = cursor(args.at(2)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(3), Some(kind))?;
-    let (mut found, mut next) = (on.list_reply(Shape::Array), 0);
+    let (mut found, mut next) = (on.list_reply(ReplyShape::Array), 0);
     if let Some(record) = on.find_kind(args.at(1), kind)? {
         let mut add = |name: &[u8], value: &FoundValue<'_>| {
             if !options.matches(on, name)? {
@@ -131,7 +135,7 @@ pub(crate) fn elements(
             take(name, (!options.only_names).then_some(value), &mut found)
         };
         let mut added = Ok(());
-        next = Dictionary::of(on.reader, &record)?.page(
+        next = CollectionView::of(on.reader, &record)?.page(
             cursor,
             options.count,
             &mut |name, value| {

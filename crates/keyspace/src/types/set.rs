@@ -11,10 +11,10 @@ use quorate_api::{Args, CommandId as Id};
 pub(crate) use self::data_type::TYPE;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 
 /// Executes a set write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Sadd => change::sadd(on, args),
         Id::Srem => change::srem(on, args),
@@ -26,7 +26,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a set read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Sismember => read::sismember(on, args),
         Id::Smismember => read::smismember(on, args),

@@ -28,14 +28,14 @@ use self::request::RangeKind;
 pub(crate) use self::score::parse_weight;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
 use crate::layout::space::KeyBuf;
-use crate::types::dictionary::{Dictionary, LargeMeta};
+use crate::types::dictionary::{CollectionMeta, CollectionView};
 use crate::types::returns::with_former_expiry;
 
 /// Executes a sorted set write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Zadd | Id::Zincrby => change::zadd(on, id, args),
         Id::ZsetReturn => with_former_expiry(on, args.at(1), |on| change::zadd(on, Id::Zadd, args)),
@@ -55,7 +55,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a sorted set read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Zscore => read::zscore(on, args),
         Id::Zmscore => read::zmscore(on, args),
@@ -82,7 +82,7 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) ->
         if record.kind() != Kind::Zset {
             return Ok(0);
         }
-        let set = Dictionary::of(reader, record)?;
+        let set = CollectionView::of(reader, record)?;
         Ok::<_, EarlyExit>(change::source(args)?.slice(&set)?.reach(&set)?)
     };
     // Ignore errors here: they are reported when the command is applied.
@@ -92,7 +92,7 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) ->
 /// The keys of the two score index records of a large set that a command will probably remove and
 /// add for its last member. `old` is the value of that member's record by name.
 pub(crate) fn places(
-    set: &LargeMeta,
+    set: &CollectionMeta,
     id: Id,
     args: Args<'_>,
     old: Option<&[u8]>,

@@ -48,14 +48,14 @@ pub(crate) use self::group::has_had_groups;
 pub(crate) use self::wait::{awaits, first_delivery_ms, supply};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 
 /// From this cluster format on, streams support the options that came with Redis 7.4 and 8:
 /// KEEPREF, DELREF, ACKED, CLAIM, and the ID `+`.
 const OPTIONS_FORMAT: u64 = 3;
 
 /// Executes a stream write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Xadd => change::xadd(on, args),
         Id::Xtrim => change::xtrim(on, args),
@@ -75,7 +75,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a stream read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Xlen => read::xlen(on, args),
         Id::Xrange | Id::Xrevrange => read::xrange(on, id, args),
@@ -88,7 +88,7 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
 
 pub(crate) use editing::StreamEditor;
 pub(crate) use reach::entries_asked;
-pub(crate) use view::View;
+pub(crate) use view::StreamView;
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@ use quorate_api::{Args, Reply};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::layout::system_space;
 
 /// The limit is above `MEMBERS_MAX`, because an alarm stays when its member is removed.
@@ -23,7 +23,7 @@ pub(crate) fn members(record: &[u8]) -> Vec<u64> {
 
 /// ALARM.SET member raised: raises or clears a member's alarm, and replies whether the alarm was
 /// raised before.
-pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let member = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
     let mut all = members(&on.store.system.alarms);
     let was_raised = all.extract_if(.., |other| *other == member).count() > 0;

@@ -7,7 +7,7 @@
 
 use std::ops::ControlFlow;
 
-use super::layout::{self, Action, Change};
+use super::layout::{self, Change, ChangeKind};
 use super::view::{Order, View, continue_if, visit};
 use crate::context::counts::CountCache;
 use crate::context::counts::KeySpan;
@@ -105,8 +105,8 @@ impl View<'_> {
             &mut |_, record| {
                 let change = Change::decode(record)?;
                 growth += match change.action {
-                    Action::Created if span.contains(change.key) => 1,
-                    Action::Deleted if span.contains(change.key) => -1,
+                    ChangeKind::Created if span.contains(change.key) => 1,
+                    ChangeKind::Deleted if span.contains(change.key) => -1,
                     _ => 0,
                 };
                 Ok(ControlFlow::Continue(()))

@@ -7,11 +7,11 @@ use quorate_api::versioned::{
 use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, FoundValue};
 
-use super::layout::{self, Action, Change, Head};
+use super::layout::{self, Change, ChangeKind, KeyHeader};
 use super::view::{Order, View, continue_if, visit};
 use super::writer::Writer;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::space::damaged;
 use crate::store::Store;
 
@@ -23,7 +23,7 @@ const KEPT_BYTES_MAX: usize = 1024 * 1024;
 const OLDEST_MAX: usize = 16 * 1024;
 
 /// Executes VKV.CHANGES without blocking. The replica implements the waiting.
-pub(super) fn changes(view: &View<'_>, request: &Changes) -> Outcome {
+pub(super) fn changes(view: &View<'_>, request: &Changes) -> CommandResult {
     let revision = view.state.revision;
     let start = if request.start_revision == 0 { revision + 1 } else { request.start_revision };
     if start < view.state.compacted {
@@ -62,8 +62,8 @@ fn event(
     with_previous: bool,
 ) -> Result<Event, EngineError> {
     let key = change.key;
-    let (kind, kv) = if change.action == Action::Deleted {
-        let head = Head { mod_revision: revision, ..Head::default() };
+    let (kind, kv) = if change.action == ChangeKind::Deleted {
+        let head = KeyHeader { mod_revision: revision, ..KeyHeader::default() };
         (EventKind::Delete, head.key_value(key, bytes::Bytes::new()))
     } else if change.record.is_empty() {
         let record = view.get(key, revision)?.ok_or_else(|| damaged("history of a key"))?;
@@ -71,7 +71,7 @@ fn event(
     } else {
         (EventKind::Put, layout::key_value(key, &FoundValue::Small(change.record))?)
     };
-    let has_previous = with_previous && change.action != Action::Created;
+    let has_previous = with_previous && change.action != ChangeKind::Created;
     let prev_kv = if has_previous { replaced(view, key, revision)? } else { None };
     Ok(Event { kind, kv, prev_kv })
 }
@@ -84,7 +84,7 @@ fn replaced(view: &View<'_>, key: &[u8], revision: i64) -> Result<Option<KeyValu
 }
 
 /// VKV.COMPACT. It only updates the compacted revision; [`clean`] removes the records.
-pub(super) fn compact(writer: &mut Writer<'_>, Compact { revision }: Compact) -> Outcome {
+pub(super) fn compact(writer: &mut Writer<'_>, Compact { revision }: Compact) -> CommandResult {
     if revision <= writer.state.compacted {
         return Err(writer.look(|view| view.compacted()).into());
     }
@@ -98,7 +98,7 @@ pub(super) fn compact(writer: &mut Writer<'_>, Compact { revision }: Compact) ->
 /// VKV.FORGET: a compaction that also drops the changes of `revision` itself. After one large
 /// deletion in a full store, this is the only way to free memory, because no put can succeed and
 /// create a later revision to compact to.
-pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> Outcome {
+pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> CommandResult {
     if revision > writer.state.revision {
         return Err(Refusal::FutureRevision.into());
     }
@@ -111,7 +111,7 @@ pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> 
 /// revision made long ago may have been current until now, and clients still list or resume at it.
 ///
 /// One call examines a limited number of changes, so it may have to be repeated.
-pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> CommandResult {
     let numbers = number::parse_u64(args.at(1)).zip(number::parse_u64(args.at(2)));
     let (before_ms, bytes) = numbers.ok_or_else(Reply::not_an_integer)?;
     let (mut target, mut freed, mut looked_at) = (view.state.compacted.max(0), 0, 0);

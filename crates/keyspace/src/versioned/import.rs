@@ -10,10 +10,10 @@ use quorate_api::versioned::{
     Header, Import, ImportStep, ImportedLease, KeyValue, Refusal, Response as _,
 };
 
-use super::layout::{self, Head};
+use super::layout::{self, KeyHeader};
 use super::lease;
 use super::writer::Writer;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::space::{DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PRESENT};
 use crate::store::first_keys;
 
@@ -23,7 +23,7 @@ const DISCARDED_MAX: usize = 4096;
 const REVISION_MAX: i64 = 1 << 62;
 
 /// Executes one step of an import.
-pub(super) fn step(writer: &mut Writer<'_>, Import { revision, step }: Import) -> Outcome {
+pub(super) fn step(writer: &mut Writer<'_>, Import { revision, step }: Import) -> CommandResult {
     let is_under_way = writer.state.is_importing && writer.state.import == revision;
     match step {
         ImportStep::Begin => begin(writer, revision)?,
@@ -81,8 +81,8 @@ fn add(
     }
     for kv in kvs {
         let KeyValue { create_revision, mod_revision, version, lease, .. } = *kv;
-        let old = writer.get(&kv.key)?.as_ref().map(Head::of).transpose()?;
-        let record = Head { create_revision, mod_revision, version, lease }.record(&kv.value);
+        let old = writer.get(&kv.key)?.as_ref().map(KeyHeader::of).transpose()?;
+        let record = KeyHeader { create_revision, mod_revision, version, lease }.record(&kv.value);
         writer.store.put(layout::present(&kv.key).as_slice(), record)?;
         writer.move_lease(&kv.key, old.map_or(0, |old| old.lease), lease)?;
         writer.state.keys += i64::from(old.is_none());

@@ -138,14 +138,14 @@ pub(super) fn after(key: &[u8]) -> Bytes {
 
 /// The metadata of a key, stored before its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct KeyHeader {
     pub(super) create_revision: i64,
     pub(super) mod_revision: i64,
     pub(super) version: i64,
     pub(super) lease: i64,
 }
 
-impl Head {
+impl KeyHeader {
     /// Decodes the head of a `07` record.
     pub(super) fn of(record: &FoundValue<'_>) -> Result<Self, EngineError> {
         let [create_revision, mod_revision, version, lease] = numbers(record.front())?;
@@ -172,12 +172,12 @@ pub(super) fn value_of(record: &[u8]) -> &[u8] {
 
 /// `key` with its `07` record. A long value is shared with the engine.
 pub(super) fn key_value(key: &[u8], record: &FoundValue<'_>) -> Result<KeyValue, EngineError> {
-    Ok(Head::of(record)?.key_value(key, record.to_bytes().slice(HEAD_BYTES..)))
+    Ok(KeyHeader::of(record)?.key_value(key, record.to_bytes().slice(HEAD_BYTES..)))
 }
 
 /// What a change has done to its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum ChangeKind {
     Deleted = 0,
     Updated = 1,
     Created = 2,
@@ -186,7 +186,7 @@ pub(super) enum Action {
 /// A `09` record: `[action u8][is last u8][timestamp u64][bytes u64][key length u32][key][record]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change<'a> {
-    pub(super) action: Action,
+    pub(super) action: ChangeKind,
     /// True for the last change of its revision. This lets readers fetch the newest changes one by
     /// one, without a scan, and the disk engine serves such lookups from memory.
     pub(super) is_last: bool,
@@ -209,7 +209,7 @@ impl<'a> Change<'a> {
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, EngineError> {
         let mut decoder = Decoder::new(bytes);
         let decoded = (|| {
-            let actions = [Action::Deleted, Action::Updated, Action::Created];
+            let actions = [ChangeKind::Deleted, ChangeKind::Updated, ChangeKind::Created];
             Some(Self {
                 action: *actions.get(usize::from(decoder.u8()?))?,
                 is_last: decoder.u8()? != 0,
@@ -235,10 +235,10 @@ mod tests {
         assert_eq!(lease_key(5, b"k").as_slice(), b"\x0a\0\0\0\0\0\0\0\x05k");
         assert_eq!(lease(-1).as_slice(), b"\x0b\xff\xff\xff\xff\xff\xff\xff\xff");
         assert_eq!(deadline(4, 5).as_slice(), b"\x0c\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x05");
-        let head = Head { create_revision: 1, mod_revision: 2, version: 3, lease: 4 };
+        let head = KeyHeader { create_revision: 1, mod_revision: 2, version: 3, lease: 4 };
         let expected = b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04v";
         assert_eq!(head.record(b"v"), expected.as_slice());
-        let (action, mut bytes) = (Action::Created, Vec::new());
+        let (action, mut bytes) = (ChangeKind::Created, Vec::new());
         Change { action, is_last: true, timestamp_ms: 6, bytes: 7, key: b"k", record: b"r" }
             .encode(&mut bytes);
         assert_eq!(bytes, b"\x02\x01\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0\x07\0\0\0\x01kr");

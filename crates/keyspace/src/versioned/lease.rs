@@ -13,7 +13,7 @@ use quorate_api::limits::{
 use quorate_api::versioned::parse::{Lease as Request, PermittedKeys};
 use quorate_api::versioned::{
     Header, LeaseGrant, LeaseKeepAlive, LeaseListResponse, LeaseResponse, LeaseRevoke,
-    LeaseTimeToLive, LeaseTimeToLiveResponse, Ranges, Refusal, Response as _,
+    LeaseTimeToLive, LeaseTimeToLiveResponse, RangeSet, Refusal, Response as _,
 };
 use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Reader};
@@ -22,7 +22,7 @@ use super::layout;
 use super::view::{Order, View, continue_if, visit, visit_prefix};
 use super::writer::{KeyToDelete, Writer};
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::codec::numbers;
 use crate::layout::copies::ELEMENT_BYTES;
 use crate::layout::space::{DEADLINES, KeyBuf, LEASES, damaged};
@@ -118,7 +118,7 @@ pub(crate) fn renew_all(store: &mut Store, state: &mut State) -> Result<(), Engi
 }
 
 /// VKV.LEASE GRANT.
-pub(super) fn grant(writer: &mut Writer<'_>, grant: LeaseGrant) -> Outcome {
+pub(super) fn grant(writer: &mut Writer<'_>, grant: LeaseGrant) -> CommandResult {
     let ttl = granted(grant.ttl)?;
     let chosen = (writer.random % CHOSEN_ID_END).cast_signed().max(1);
     let mut id = if grant.id == 0 { chosen } else { grant.id };
@@ -137,7 +137,7 @@ pub(super) fn keep_alive(
     writer: &mut Writer<'_>,
     LeaseKeepAlive { id }: LeaseKeepAlive,
     within: Option<&PermittedKeys>,
-) -> Outcome {
+) -> CommandResult {
     if within.is_some() {
         let mut checked = 0;
         visit_keys(writer.store.metered(), id, within, |_| {
@@ -158,7 +158,7 @@ pub(super) fn revoke(
     writer: &mut Writer<'_>,
     LeaseRevoke { id }: LeaseRevoke,
     within: Option<&PermittedKeys>,
-) -> Outcome {
+) -> CommandResult {
     let lease = find(writer.store.metered(), id)?.ok_or(Refusal::LeaseNotFound)?;
     let (keys, bytes) = first_keys(writer, id, within)?;
     if bytes > LEASE_END_BYTES_MAX {
@@ -178,7 +178,7 @@ fn visit_keys(
 ) -> Result<(), EarlyExit> {
     let own = within.map(|PermittedKeys { ranges, patterns }| {
         let patterns = Vec::from_iter(patterns.iter().map(|it| Pattern::new(it)));
-        (Ranges::from_iter(ranges.iter().cloned()), patterns)
+        (RangeSet::from_iter(ranges.iter().cloned()), patterns)
     });
     let mut steps = 0;
     let denied = |text: &str| EarlyExit::from(Refusal::PermissionDenied(text.to_owned()));
@@ -253,7 +253,7 @@ pub(super) fn clock_after(clock_ms: i64, args: Args<'_>) -> i64 {
 
 /// VKV.TICK `milliseconds`: advances the clock, and returns the number of leases that have expired
 /// as a result.
-pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> CommandResult {
     let clock_ms = clock_after(writer.state.clock_ms, args);
     writer.state.clock_ms = clock_ms;
     if clock_ms < writer.state.first_deadline_ms {
@@ -293,7 +293,7 @@ pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// VKV.LEASE TTL and LIST. Older cluster formats list the leases by their ids.
-pub(super) fn read(view: &View<'_>, request: &Request, lists_by_end: bool) -> Outcome {
+pub(super) fn read(view: &View<'_>, request: &Request, lists_by_end: bool) -> CommandResult {
     match request {
         Request::TimeToLive(request, within) => time_to_live(view, *request, within.as_ref()),
         Request::List => list(view, lists_by_end),
@@ -305,7 +305,7 @@ fn time_to_live(
     view: &View<'_>,
     request: LeaseTimeToLive,
     within: Option<&PermittedKeys>,
-) -> Outcome {
+) -> CommandResult {
     let (revision, id) = (view.state.revision, request.id);
     let mut response = LeaseTimeToLiveResponse { revision, id, ttl: -1, ..Default::default() };
     let Some(lease) = find(view.reader, id)? else { return Ok(response.into_reply()) };
@@ -321,7 +321,7 @@ fn time_to_live(
     Ok(response.into_reply())
 }
 
-fn list(view: &View<'_>, by_end: bool) -> Outcome {
+fn list(view: &View<'_>, by_end: bool) -> CommandResult {
     let mut leases = Vec::new();
     visit_prefix(view.reader, &KeyBuf::new(LEASES), &mut |id, record| {
         let (lease, [id]) = (Lease::decode(record)?, numbers(id)?);

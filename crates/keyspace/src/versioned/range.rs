@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use quorate_api::versioned::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
 
-use super::layout::{self, Head};
+use super::layout::{self, KeyHeader};
 use super::view::{Order, View, continue_if, size_of_key};
 use crate::context::counts::KeySpan;
 use crate::context::stop::EarlyExit;
@@ -64,7 +64,7 @@ fn collect(
     let (mut held_bytes, mut counted_bytes) = (0, 0);
     view.walk(&request.range, revision, order, &mut |key, record| {
         count += 1;
-        let head = Head::of(record)?;
+        let head = KeyHeader::of(record)?;
         if !passes_filters(request, &head) {
             return Ok(continue_if(true));
         }
@@ -101,7 +101,7 @@ fn has_filter(request: &RangeRequest) -> bool {
         != [0; 4]
 }
 
-fn passes_filters(request: &RangeRequest, head: &Head) -> bool {
+fn passes_filters(request: &RangeRequest, head: &KeyHeader) -> bool {
     let is_within = |revision, min, max| revision >= min && (max == 0 || revision <= max);
     is_within(head.mod_revision, request.min_mod_revision, request.max_mod_revision)
         && is_within(head.create_revision, request.min_create_revision, request.max_create_revision)

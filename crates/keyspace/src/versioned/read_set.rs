@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use quorate_api::command::{self, Family};
 use quorate_api::limits::{TXN_OPS_TOTAL_MAX, VALUE_BYTES_MAX};
 use quorate_api::versioned::parse::{self, Lease};
-use quorate_api::versioned::{Footprint, ImportStep, KeyRange};
+use quorate_api::versioned::{AccessSet, ImportStep, KeyRange};
 use quorate_api::{Args, CommandId as Id};
 use quorate_engine::FoundValue;
 
@@ -33,7 +33,7 @@ pub(crate) fn needs(id: Id, args: Args<'_>, need: &mut dyn FnMut(KeyBuf)) {
             _ => {}
         },
         _ => {
-            let footprint = Footprint::of(id, args);
+            let footprint = AccessSet::of(id, args);
             let keys = footprint.ranges.iter().filter(|it| it.range.is_single());
             keys.for_each(|it| need(layout::present(&it.range.key)));
             footprint.leases.into_iter().for_each(|id| need(layout::lease(id)));
@@ -62,7 +62,7 @@ pub(crate) fn reads_unnamed_records(store: &Store, id: Id, args: Args<'_>) -> bo
         }
         Id::VkvPut | Id::VkvCompact | Id::VkvForget => false,
         Id::VkvDel | Id::VkvTxn | Id::VkvTxnDel => {
-            let footprint = Footprint::of(id, args);
+            let footprint = AccessSet::of(id, args);
             footprint.has_history || footprint.ranges.iter().any(|it| !it.range.is_single())
         }
         // The remaining versioned commands are reads within an entry.
@@ -73,7 +73,7 @@ pub(crate) fn reads_unnamed_records(store: &Store, id: Id, args: Args<'_>) -> bo
 /// The most memory that the command takes besides its arguments. Commands for leases and imports
 /// name no ranges, so a lease or an import can end however full the memory is.
 pub(crate) fn memory_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
-    let footprint = Footprint::of(id, args);
+    let footprint = AccessSet::of(id, args);
     let bound = |range: &KeyRange| bytes_in_memory(store, range).unwrap_or(u64::MAX);
     let ranges = footprint.ranges.iter().filter(|it| !it.range.is_single());
     if ranges.clone().count() > RANGES_MAX {
@@ -87,7 +87,7 @@ pub(crate) fn memory_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
 /// The maximum number of bytes that the command loads from a disk for the single keys that it
 /// names.
 pub(crate) fn load_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
-    let footprint = Footprint::of(id, args);
+    let footprint = AccessSet::of(id, args);
     let keys = footprint.ranges.iter().filter(|it| it.range.is_single());
     keys.map(|it| value_bytes(store, &it.range.key)).sum()
 }

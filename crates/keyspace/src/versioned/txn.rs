@@ -9,17 +9,17 @@ use std::cmp::Ordering;
 use quorate_api::reply::ReplyCause;
 use quorate_api::versioned::{
     Compare, CompareOp, CompareTarget, DeleteRange, DeleteRangeResponse, LONG_TXN_FORMAT, Op,
-    OpResponse, Put, PutResponse, RangeRequest, RangeResponse, Ranges, Refusal, Response as _, Txn,
-    TxnLimits, TxnResponse, parse,
+    OpResponse, Put, PutResponse, RangeRequest, RangeResponse, RangeSet, Refusal, Response as _,
+    Txn, TxnLimits, TxnResponse, parse,
 };
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use super::layout::{self, Head};
+use super::layout::{self, KeyHeader};
 use super::view::{Order, View, continue_if};
 use super::writer::Writer;
 use super::{lease, range};
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 
 /// The error before [`LONG_TXN_FORMAT`]. It must not change, because the reply to a request with an
 /// idempotency key is replicated state.
@@ -92,7 +92,7 @@ impl<'a> BranchPath<'a> {
 
     /// Rejects operations that can't be executed. Puts are checked before reads, as in etcd.
     fn check(&self, view: &View<'_>) -> Result<(), EarlyExit> {
-        let mut deleted = Ranges::default();
+        let mut deleted = RangeSet::default();
         self.each(&mut |op| match op {
             Op::DeleteRange(delete) => {
                 deleted.insert(&delete.range);
@@ -134,7 +134,7 @@ fn check_lease(view: &View<'_>, put: &Put) -> Result<(), EarlyExit> {
 }
 
 fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, EarlyExit> {
-    let holds_for = |head: Head, value: Option<&[u8]>| {
+    let holds_for = |head: KeyHeader, value: Option<&[u8]>| {
         let ordering = match &compare.target {
             CompareTarget::Version(version) => Some(head.version.cmp(version)),
             CompareTarget::Create(revision) => Some(head.create_revision.cmp(revision)),
@@ -149,16 +149,16 @@ fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, EarlyExit> {
             CompareOp::Less => Ordering::is_lt,
         })
     };
-    let mut holds = holds_for(Head::default(), None);
+    let mut holds = holds_for(KeyHeader::default(), None);
     view.walk(&compare.range, view.state.revision, Order::Ascending, &mut |_, record| {
-        holds = holds_for(Head::of(record)?, Some(layout::value_of(record)));
+        holds = holds_for(KeyHeader::of(record)?, Some(layout::value_of(record)));
         Ok(continue_if(holds))
     })?;
     Ok(holds)
 }
 
 /// VKV.TXN without writes.
-pub(super) fn read(view: &View<'_>, txn: &Txn) -> Outcome {
+pub(super) fn read(view: &View<'_>, txn: &Txn) -> CommandResult {
     let (path, mut responses) = (BranchPath::of(view, txn)?, Vec::new());
     path.check(view)?;
     path.each(&mut |op| {
@@ -170,7 +170,7 @@ pub(super) fn read(view: &View<'_>, txn: &Txn) -> Outcome {
 }
 
 /// VKV.TXN.
-pub(super) fn write(writer: &mut Writer<'_>, txn: &Txn) -> Outcome {
+pub(super) fn write(writer: &mut Writer<'_>, txn: &Txn) -> CommandResult {
     let path = writer.look(|view| BranchPath::of(view, txn))?;
     writer.look(|view| path.check(view))?;
     let mut responses = Vec::new();
@@ -190,13 +190,13 @@ pub(super) fn write(writer: &mut Writer<'_>, txn: &Txn) -> Outcome {
 }
 
 /// VKV.PUT.
-pub(super) fn put(writer: &mut Writer<'_>, put: &Put) -> Outcome {
+pub(super) fn put(writer: &mut Writer<'_>, put: &Put) -> CommandResult {
     writer.look(|view| check_lease(view, put).and_then(|()| check_key(view, put)))?;
     Ok(execute_put(writer, put)?.into_reply())
 }
 
 /// VKV.DEL.
-pub(super) fn delete(writer: &mut Writer<'_>, delete: &DeleteRange) -> Outcome {
+pub(super) fn delete(writer: &mut Writer<'_>, delete: &DeleteRange) -> CommandResult {
     let response = execute_delete(writer, delete)?;
     Ok(reply(writer, response.into_reply()))
 }

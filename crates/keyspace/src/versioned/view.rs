@@ -31,9 +31,9 @@ pub(super) enum Order {
 }
 
 /// Whether a scan continues.
-pub(super) type Flow = Result<ControlFlow<()>, EarlyExit>;
+pub(super) type VisitResult = Result<ControlFlow<()>, EarlyExit>;
 /// Receives keys with their records.
-pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> Flow;
+pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> VisitResult;
 
 /// Continues a scan while `condition` holds.
 pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
@@ -117,7 +117,7 @@ impl View<'_> {
         revision: i64,
     ) -> Result<Option<FoundValue<'_>>, EngineError> {
         let present = self.reader.get(layout::present(key).as_slice())?;
-        let changed = present.as_ref().map(layout::Head::of).transpose()?;
+        let changed = present.as_ref().map(layout::KeyHeader::of).transpose()?;
         if revision == self.state.revision || changed.is_some_and(|it| it.mod_revision <= revision)
         {
             return Ok(present);

@@ -12,14 +12,14 @@ pub const VERSIONED_KEYS: (u8, &[u8]) = (u8::MAX, b"");
 
 /// The progress of a waiting VKV.CHANGES.
 #[derive(Debug)]
-pub(crate) struct AwaitedChanges {
+pub(crate) struct ChangesCursor {
     /// The command's timeout.
     pub(crate) patience: BlockTimeout,
     request: Changes,
     revision: i64,
 }
 
-impl AwaitedChanges {
+impl ChangesCursor {
     /// Returns `None` unless the command is a VKV.CHANGES with BLOCK.
     pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<Self> {
         let mut request = (spec.family == Family::Versioned).then(|| parse::changes(args))?.ok()?;

@@ -7,11 +7,11 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
-use quorate_api::versioned::{KeyRange, KeyValue, Put, Ranges};
+use quorate_api::versioned::{KeyRange, KeyValue, Put, RangeSet};
 use quorate_engine::{EngineError, FoundValue, Reader as _};
 
 use super::VERSIONED_KEYS;
-use super::layout::{self, Action, Change, Head};
+use super::layout::{self, Change, ChangeKind, KeyHeader};
 use super::view::{Order, View};
 use crate::context::applying::WriteContext;
 use crate::context::budget::reply_too_large;
@@ -25,7 +25,7 @@ const CHANGE_BYTES: usize = 96;
 
 /// A change whose record is written when its revision ends.
 struct PendingChange {
-    action: Action,
+    action: ChangeKind,
     key: Bytes,
     /// The length of the record that the change has moved into the history.
     replaced_bytes: usize,
@@ -34,14 +34,14 @@ struct PendingChange {
 /// A key that is about to be deleted.
 pub(super) struct KeyToDelete {
     key: Bytes,
-    head: Head,
+    head: KeyHeader,
     record_bytes: usize,
 }
 
 impl KeyToDelete {
     pub(super) fn new(key: &[u8], record: &FoundValue<'_>) -> Result<Self, EngineError> {
         let key = Bytes::copy_from_slice(key);
-        Ok(Self { key, head: Head::of(record)?, record_bytes: record.len() })
+        Ok(Self { key, head: KeyHeader::of(record)?, record_bytes: record.len() })
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Writer<'a> {
     timestamp_ms: u64,
     pending: Vec<PendingChange>,
     /// The key ranges in which the pending changes have deleted keys.
-    deleted: Ranges,
+    deleted: RangeSet,
     /// The records of the keys that the pending changes have put and then deleted.
     deleted_puts: BTreeMap<Bytes, Bytes>,
     reply_bytes: Cell<usize>,
@@ -73,7 +73,7 @@ impl<'a> Writer<'a> {
             timestamp_ms: on.now_ms,
             store: on.store,
             pending: Vec::new(),
-            deleted: Ranges::default(),
+            deleted: RangeSet::default(),
             deleted_puts: BTreeMap::new(),
             reply_bytes: Cell::new(0),
         }
@@ -104,9 +104,9 @@ impl<'a> Writer<'a> {
     /// Executes a validated put. Returns the previous key-value pair if the request asks for it.
     pub(super) fn put(&mut self, put: &Put) -> Result<Option<KeyValue>, EngineError> {
         let old = self.get(&put.key)?.map(FoundValue::into_bytes);
-        let old_head = old.as_ref().map(|old| Head::of(&FoundValue::Lent(old))).transpose()?;
+        let old_head = old.as_ref().map(|old| KeyHeader::of(&FoundValue::Lent(old))).transpose()?;
         let (revision, before) = (self.begin_change(), old_head.unwrap_or_default());
-        let head = Head {
+        let head = KeyHeader {
             create_revision: old_head.map_or(revision, |old| old.create_revision),
             mod_revision: revision,
             version: before.version + 1,
@@ -124,7 +124,7 @@ impl<'a> Writer<'a> {
         self.move_lease(&put.key, before.lease, head.lease)?;
         self.state.keys += i64::from(old.is_none());
         self.pending.push(PendingChange {
-            action: if old.is_some() { Action::Updated } else { Action::Created },
+            action: if old.is_some() { ChangeKind::Updated } else { ChangeKind::Created },
             key: put.key.clone(),
             replaced_bytes: old.as_ref().map_or(0, Bytes::len),
         });
@@ -167,7 +167,7 @@ impl<'a> Writer<'a> {
         }
         self.move_lease(&key, head.lease, 0)?;
         self.state.keys -= 1;
-        self.pending.push(PendingChange { action: Action::Deleted, key, replaced_bytes });
+        self.pending.push(PendingChange { action: ChangeKind::Deleted, key, replaced_bytes });
         Ok(())
     }
 
@@ -195,7 +195,7 @@ impl<'a> Writer<'a> {
             let PendingChange { action, key, replaced_bytes } = &pending;
             // Invariant: a revision puts each key at most once.
             let record: &[u8] = match self.deleted_puts.get(key) {
-                Some(record) if !matches!(action, Action::Deleted) => record,
+                Some(record) if !matches!(action, ChangeKind::Deleted) => record,
                 _ => &[],
             };
             let change = Change {
@@ -210,7 +210,7 @@ impl<'a> Writer<'a> {
             let place = layout::change(self.state.revision, number);
             self.store.put_with(place.as_slice(), |out| change.encode(out))?;
         }
-        self.deleted = Ranges::default();
+        self.deleted = RangeSet::default();
         self.deleted_puts.clear();
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory};
-use quorate_keyspace::{Budget, EntryContext, Keyspace, ONCE_WINDOW_MS};
+use quorate_keyspace::{EntryContext, Keyspace, ONCE_WINDOW_MS, ReadBudget};
 
 /// Buffers so small that all data is written to the disk.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
@@ -137,7 +137,7 @@ fn a_database_of_which_all_keys_were_deleted_is_scanned_at_once() {
         let before = keyspace.engine().stats().passed_records;
         let (frozen, args) = (keyspace.freeze(), OwnedArgs::new(["SCAN", "0"]));
         let spec = command::lookup(b"SCAN").unwrap();
-        frozen.read(&Budget::of_a_lane(), 1_000, 0, spec, args.as_args()).unwrap();
+        frozen.read(&ReadBudget::of_a_lane(), 1_000, 0, spec, args.as_args()).unwrap();
         keyspace.admit(frozen.end());
         keyspace.engine().stats().passed_records - before
     };

@@ -5,7 +5,7 @@
 
 use quorate_api::{OwnedArgs, Reply, Spec, command};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryContext, Keyspace};
+use quorate_keyspace::{CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget};
 
 /// Commands whose replies are the same in both formats. `#n` is a number below n, `@n` a text of up
 /// to n bytes, and a slash separates choices.
@@ -178,7 +178,9 @@ fn assert_same_replies(formats: [u8; 2], lines: &[&str]) {
         let run = |keyspace: &mut Keyspace| {
             begin(keyspace);
             let tried = |(spec, args): &(&'static Spec, OwnedArgs)| {
-                keyspace.try_command(&Budget::of_an_entry(), 0, spec, args.as_args(), 0).unwrap()
+                keyspace
+                    .try_command(&ReadBudget::of_an_entry(), 0, spec, args.as_args(), 0)
+                    .unwrap()
             };
             let replies: Vec<Reply> = entry.iter().map(tried).map(|tried| tried.reply).collect();
             keyspace.finish().unwrap();

@@ -4,7 +4,7 @@
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryContext, Keyspace, Read};
+use quorate_keyspace::{CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget, ReadOutcome};
 
 const START_BYTES: usize = 1_000_000;
 const CHANGES: usize = 1_000;
@@ -22,10 +22,16 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) -> Reply {
 fn value(keyspace: &mut Keyspace) -> bytes::Bytes {
     let (frozen, args) = (keyspace.freeze(), OwnedArgs::new(["GET", "log"]));
     let reply = frozen
-        .read(&Budget::of_an_entry(), 1_000, 0, command::lookup(b"GET").unwrap(), args.as_args())
+        .read(
+            &ReadBudget::of_an_entry(),
+            1_000,
+            0,
+            command::lookup(b"GET").unwrap(),
+            args.as_args(),
+        )
         .unwrap();
     keyspace.admit(frozen.end());
-    let Read::Reply(Reply::Bulk(value)) = reply else { panic!("{reply:?}") };
+    let ReadOutcome::Reply(Reply::Bulk(value)) = reply else { panic!("{reply:?}") };
     value
 }
 

@@ -28,7 +28,9 @@ use quorate_engine::testing::{MirrorEngine, ThreadedEngine};
 use quorate_engine::{
     DiskFactory, DiskOptions, Engine, EngineError, EngineFactory, MemoryEngine, Reader as _,
 };
-use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryContext, Keyspace, Read, WatchRef};
+use quorate_keyspace::{
+    Access, CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget, ReadOutcome, WatchRef,
+};
 
 use self::arguments::call;
 
@@ -211,16 +213,16 @@ fn read(keyspace: &mut Keyspace, rng: &mut TestRng) {
     let now_ms = keyspace.timestamp_ms();
     let spec = any_command(false, rng);
     let (db, args) = (u8::try_from(rng.below(3)).unwrap(), call(spec, now_ms, rng));
-    let answer = match keyspace.read(&Budget::of_a_turn(), now_ms, db, spec, args.as_args()) {
+    let answer = match keyspace.read(&ReadBudget::of_a_turn(), now_ms, db, spec, args.as_args()) {
         Err(EngineError::Deferred(_)) => {
             let frozen = keyspace.freeze();
-            let answer = frozen.read(&Budget::of_an_entry(), now_ms, db, spec, args.as_args());
+            let answer = frozen.read(&ReadBudget::of_an_entry(), now_ms, db, spec, args.as_args());
             keyspace.admit(frozen.end());
             answer
         }
         answer => answer,
     };
-    assert!(matches!(answer, Ok(Read::Reply(_))), "{}: {answer:?}", spec.name);
+    assert!(matches!(answer, Ok(ReadOutcome::Reply(_))), "{}: {answer:?}", spec.name);
 }
 
 /// Prefetches the records of some random writes, as a node does.

@@ -66,7 +66,7 @@ enum Stage {
 
 /// The ages of recent revisions. Every member tracks them, so a new leader can compact at once.
 #[derive(Default)]
-pub(crate) struct History {
+pub(crate) struct RevisionAges {
     /// The current revision as of the latest tick.
     latest: i64,
     /// The current revision as of the previous tick. Later changes are not compacted, because
@@ -93,7 +93,7 @@ pub(crate) struct Compactor {
 
 /// The inputs that determine the size limit of the history. All sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
-struct Sizes {
+struct SizeLimitInputs {
     setting: Option<u64>,
     history: u64,
     /// The size of all data, including the history.
@@ -105,7 +105,7 @@ struct Sizes {
     disk_free: Option<u64>,
 }
 
-impl Sizes {
+impl SizeLimitInputs {
     /// Returns the maximum history size that the available memory and disk space allow.
     fn space(self) -> u64 {
         let Self { history, used, memory_limit, evicts, disk_free, .. } = self;
@@ -136,7 +136,7 @@ impl Compactor {
     /// Handles the reply to the pending compaction command without waiting for a tick, because
     /// writes keep adding history. Returns true if another event loop iteration is needed.
     #[inline]
-    pub(crate) fn end_turn(&mut self, history: &mut History, replica: &mut Replica) -> bool {
+    pub(crate) fn end_turn(&mut self, history: &mut RevisionAges, replica: &mut Replica) -> bool {
         if self.session.is_idle() {
             return false;
         }
@@ -149,7 +149,7 @@ impl Compactor {
     /// exists in formats that support the compaction commands.
     pub(crate) fn on_tick(
         &mut self,
-        history: &History,
+        history: &RevisionAges,
         local: &LocalNode,
         replica: &mut Replica,
         free: Option<u64>,
@@ -163,7 +163,7 @@ impl Compactor {
             return;
         }
         let retention = local.config.history_time;
-        let sizes = Sizes {
+        let sizes = SizeLimitInputs {
             setting: local.config.history_bytes,
             history: state.history_bytes,
             used: replica.keyspace().used_bytes(),
@@ -206,7 +206,7 @@ impl Compactor {
     /// starts over.
     fn handle_reply(
         &mut self,
-        history: &mut History,
+        history: &mut RevisionAges,
         replica: &mut Replica,
         answer: &Answer,
         cause: Cause,
@@ -232,7 +232,7 @@ impl Compactor {
     }
 }
 
-impl History {
+impl RevisionAges {
     pub(crate) fn on_tick(&mut self, replica: &Replica) {
         let (revision, now) = (replica.keyspace().versioned().revision, replica.now());
         self.settled = std::mem::replace(&mut self.latest, revision);
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn history_is_limited_by_its_size_setting_the_memory_limit_and_disk_space() {
-        let sizes = Sizes {
+        let sizes = SizeLimitInputs {
             setting: None,
             history: 800,
             used: 1000,
@@ -270,17 +270,26 @@ mod tests {
             disk_free: None,
         };
         assert_eq!(sizes.excess(), None);
-        assert_eq!(Sizes { history: 801, ..sizes }.excess(), Some((Cause::Size, 101)));
-        assert_eq!(Sizes { setting: Some(400), ..sizes }.excess(), Some((Cause::Size, 450)));
-        assert_eq!(Sizes { used: 2400, ..sizes }.excess(), None);
-        assert_eq!(Sizes { used: 2800, ..sizes }.excess(), Some((Cause::Space, 450)));
-        assert_eq!(Sizes { used: 3000, history: 50, ..sizes }.excess(), None);
-        assert_eq!(Sizes { used: 3190, history: 50, ..sizes }.excess(), Some((Cause::Space, 23)));
-        assert_eq!(Sizes { used: 3400, evicts: true, ..sizes }.excess(), None);
-        assert_eq!(Sizes { used: 9000, ..sizes }.excess(), Some((Cause::Space, 800)));
-        assert_eq!(Sizes { disk_free: Some(800), ..sizes }.excess(), Some((Cause::Space, 450)));
-        let unlimited = Sizes { memory_limit: u64::MAX, history: DEFAULT_BYTES, ..sizes };
+        assert_eq!(SizeLimitInputs { history: 801, ..sizes }.excess(), Some((Cause::Size, 101)));
+        assert_eq!(
+            SizeLimitInputs { setting: Some(400), ..sizes }.excess(),
+            Some((Cause::Size, 450))
+        );
+        assert_eq!(SizeLimitInputs { used: 2400, ..sizes }.excess(), None);
+        assert_eq!(SizeLimitInputs { used: 2800, ..sizes }.excess(), Some((Cause::Space, 450)));
+        assert_eq!(SizeLimitInputs { used: 3000, history: 50, ..sizes }.excess(), None);
+        assert_eq!(
+            SizeLimitInputs { used: 3190, history: 50, ..sizes }.excess(),
+            Some((Cause::Space, 23))
+        );
+        assert_eq!(SizeLimitInputs { used: 3400, evicts: true, ..sizes }.excess(), None);
+        assert_eq!(SizeLimitInputs { used: 9000, ..sizes }.excess(), Some((Cause::Space, 800)));
+        assert_eq!(
+            SizeLimitInputs { disk_free: Some(800), ..sizes }.excess(),
+            Some((Cause::Space, 450))
+        );
+        let unlimited = SizeLimitInputs { memory_limit: u64::MAX, history: DEFAULT_BYTES, ..sizes };
         assert_eq!(unlimited.excess(), None);
-        assert!(Sizes { history: DEFAULT_BYTES + 1, ..unlimited }.excess().is_some());
+        assert!(SizeLimitInputs { history: DEFAULT_BYTES + 1, ..unlimited }.excess().is_some());
     }
 }

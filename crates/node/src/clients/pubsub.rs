@@ -41,10 +41,10 @@ use quorate_replica::frames::{Frame, put_topic};
 use self::feed::Feed;
 use self::hub::SubscriptionUpdates;
 use self::root_hub::RootHub;
-use self::route::{Control, try_send};
+use self::route::{ControlMessage, try_send};
 use crate::context::local::LocalNode;
 
-pub(crate) use self::gaps::Traffic;
+pub(crate) use self::gaps::MessageKind;
 pub(crate) use self::hub::Hub;
 
 /// The first cluster format in which all members number their messages.
@@ -104,7 +104,7 @@ impl Hub {
             return root.report_loss();
         }
         state.feed.skip(now);
-        state.disconnect(Traffic::Published, None, "a script's message was lost");
+        state.disconnect(MessageKind::Published, None, "a script's message was lost");
     }
 
     /// Handles a pub/sub frame that has arrived on the link from `hop`.
@@ -125,9 +125,9 @@ impl Hub {
             }
             Frame::FeedControl { from, body, .. } => {
                 let state = &mut *self.0.borrow_mut();
-                match Control::decode(body) {
-                    Ok(Control::Ack(ack)) => state.feed.on_ack(replica, from, ack),
-                    Ok(Control::Position(position)) => {
+                match ControlMessage::decode(body) {
+                    Ok(ControlMessage::Ack(ack)) => state.feed.on_ack(replica, from, ack),
+                    Ok(ControlMessage::Position(position)) => {
                         let gap = state.sources.on_position(replica, from, position);
                         state.disconnect_at(replica, gap);
                     }
@@ -135,7 +135,7 @@ impl Hub {
                 }
             }
             Frame::Publish { message } => {
-                self.enqueue([detached(message)], Traffic::Published);
+                self.enqueue([detached(message)], MessageKind::Published);
             }
             _ => unreachable!("the caller passes only pub/sub frames"),
         }
@@ -209,7 +209,7 @@ impl Hub {
         if !is_member(replica) {
             if let Some(until) = state.now.0.checked_sub(JOIN_TIME_MAX) {
                 state.disconnect(
-                    Traffic::Published,
+                    MessageKind::Published,
                     Some(Mono(until)),
                     "this node is in no cluster",
                 );

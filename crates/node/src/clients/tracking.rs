@@ -23,7 +23,7 @@ use quorate_keyspace::{Change, KeyChange};
 use quorate_replica::Replica;
 use quorate_replica::effects::KeyChanges;
 
-use self::freshness::Freshness;
+use self::freshness::StalenessProbe;
 use self::prefixes::Prefixes;
 pub(crate) use self::prefixes::prefix_bytes;
 use self::table::Table;
@@ -53,9 +53,9 @@ struct LimitExceeded;
 
 /// Counts the key lookups and invalidation deliveries of the current event loop iteration.
 #[derive(Clone, Copy, Default)]
-struct StepCounter(usize);
+struct WorkCounter(usize);
 
-impl StepCounter {
+impl WorkCounter {
     fn spend(&mut self, steps: usize) -> Result<(), LimitExceeded> {
         self.0 += steps;
         if self.0 > STEPS_MAX { Err(LimitExceeded) } else { Ok(()) }
@@ -64,8 +64,8 @@ impl StepCounter {
 
 /// The invalidation work done in the current event loop iteration.
 #[derive(Clone, Copy, Default)]
-struct Iteration {
-    steps: StepCounter,
+struct IterationWork {
+    steps: WorkCounter,
     /// All client caches were invalidated in this event loop iteration. Connections run only
     /// between iterations, so later changes in the same iteration have nothing to invalidate.
     has_invalidated_all: bool,
@@ -78,7 +78,7 @@ pub(crate) struct Tracking {
     table: Table,
     prefixes: Prefixes,
     /// Verifies periodically that this node is up to date. `None` while no client uses tracking.
-    freshness: Option<Freshness>,
+    freshness: Option<StalenessProbe>,
     /// This node cannot confirm that it has applied the latest writes.
     is_behind: bool,
     /// When the clients' queues were last checked for invalidations that slow reads delay.
@@ -86,7 +86,7 @@ pub(crate) struct Tracking {
     /// Discarded tracking tables. The next tick hands them off to be freed, because freeing a table
     /// would block the event loop for too long.
     garbage: Vec<Table>,
-    iteration: Iteration,
+    iteration: IterationWork,
 }
 
 impl Tracking {
@@ -185,7 +185,7 @@ impl Tracking {
 
     fn invalidate_keys(&mut self, changed: &KeyChanges) -> Result<(), LimitExceeded> {
         let mut steps = self.iteration.steps;
-        let mut matches = prefixes::Matches::default();
+        let mut matches = prefixes::KeysByPrefix::default();
         for change in &changed.changes {
             let Change::Key { revision, key: (_, key), kind } = change else { continue };
             let author = match kind {
@@ -212,7 +212,7 @@ impl Tracking {
     /// Resets the work budget and the invalidation state at the end of an event loop iteration,
     /// because connections run next and may cache keys again.
     pub(crate) fn end_turn(&mut self) {
-        self.iteration = Iteration::default();
+        self.iteration = IterationWork::default();
     }
 
     pub(crate) fn invalidate_all(&mut self) {
@@ -237,7 +237,7 @@ impl Tracking {
         if self.clients.is_empty() {
             return replica.record_all_changes(false);
         }
-        let freshness = self.freshness.get_or_insert_with(|| Freshness::new(replica));
+        let freshness = self.freshness.get_or_insert_with(|| StalenessProbe::new(replica));
         let is_behind = !freshness.check(replica) && !planted::is(PlantedBug::CutOffKeepsCaches);
         if is_behind && !self.is_behind {
             tracing::info!("this node may have missed writes: its clients drop their caches");

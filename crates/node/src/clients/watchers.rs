@@ -23,13 +23,13 @@ use std::task::{Context, Waker};
 use quorate_api::acl::Users;
 use quorate_api::versioned::{KeyRange, RangeRequest, Refusal, Request};
 use quorate_api::{CommandId, Figures, command};
-use quorate_keyspace::WorkDone;
+use quorate_keyspace::WorkUnits;
 use quorate_replica::Replica;
 
 use self::interval::Interval;
-use self::outage::Outage;
-use self::reader::{Reader, RejectedRead};
-use self::table::{Barrier, Revisions, STEPS_MAX, Table};
+use self::outage::OutageDetector;
+use self::reader::{HistoryReader, RejectedRead};
+use self::table::{BarrierResult, Revisions, STEPS_MAX, Table};
 use crate::context::config::Config;
 use crate::context::internal_session::{InternalSession, call};
 use crate::context::local::LocalNode;
@@ -45,18 +45,18 @@ enum BarrierRead {
 pub(crate) struct Watchers {
     pub(crate) table: Table,
     /// Reads the latest changes of all keys from the history.
-    recent: Reader,
+    recent: HistoryReader,
     /// Reads older history for watchers that are behind.
-    catch_up: Reader,
+    catch_up: HistoryReader,
     /// A catch-up read has finished in this event loop iteration, so no other may start. Watch
     /// streams consume pages only between iterations, and further reads could evict the new page
     /// from the cache before it is consumed.
     has_finished_catch_up: bool,
-    barrier: InternalSession<(Barrier, BarrierRead)>,
+    barrier: InternalSession<(BarrierResult, BarrierRead)>,
     /// A read barrier for new watchers whose linearizable read has failed. The next tick retries
     /// the read.
-    failed_barrier: Option<Barrier>,
-    pub(crate) outage: Outage,
+    failed_barrier: Option<BarrierResult>,
+    pub(crate) outage: OutageDetector,
     /// The ACL users as of the last tick. When they change, all watch streams recheck their
     /// permissions.
     users: Weak<Users>,
@@ -162,7 +162,7 @@ impl Watchers {
         }
     }
 
-    fn start_barrier(&mut self, replica: &mut Replica, barrier: Barrier) {
+    fn start_barrier(&mut self, replica: &mut Replica, barrier: BarrierResult) {
         if command::spec(CommandId::VkvRange).format <= replica.format() {
             return self.read_revision(replica, barrier);
         }
@@ -173,16 +173,16 @@ impl Watchers {
 
     /// Starts a minimal linearizable range read, whose reply contains the current revision for
     /// `barrier`.
-    fn read_revision(&mut self, replica: &mut Replica, barrier: Barrier) {
+    fn read_revision(&mut self, replica: &mut Replica, barrier: BarrierResult) {
         let range = KeyRange::key(&b"\0"[..]);
         let read = RangeRequest { range, count_only: true, ..RangeRequest::default() };
         self.barrier.begin(replica, &read.call(), (barrier, BarrierRead::Revision));
     }
 
     /// Returns the work done for watchers in this event loop iteration.
-    pub(crate) fn spent(&self) -> WorkDone {
+    pub(crate) fn spent(&self) -> WorkUnits {
         let steps = self.table.steps as u64;
-        WorkDone { records: steps, excess: steps }
+        WorkUnits { records: steps, excess: steps }
     }
 
     /// Resets the work budget at the end of an event loop iteration, before the watch streams run.

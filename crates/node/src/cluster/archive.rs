@@ -34,14 +34,14 @@ use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
 use tokio::sync::{Notify, mpsc};
 
-pub(crate) use self::coverage::Coverage;
+pub(crate) use self::coverage::CoverageTracker;
 use self::coverage::NO_ARCHIVE;
-use self::marks::CutPoints;
-use self::report::{Activity, Progress, Report};
+use self::marks::FileBoundaries;
+use self::report::{Progress, Report, UploadState};
 use self::shortfall::MissingEntryTimer;
 use crate::cluster::health::gossip_interval::GossipInterval;
 use crate::cluster::membership::stalls::StallDetector;
-use crate::cluster::reports::Table;
+use crate::cluster::reports::StatusTable;
 use crate::context::local::LocalNode;
 
 /// The lowest cluster format in which all members understand archive reports.
@@ -60,13 +60,13 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SHORTFALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
-struct Setting {
+struct ArchiveConfig {
     /// A hash of the backup location. Reports that carry a different hash are ignored.
     location: u64,
     interval: Duration,
 }
 
-impl Setting {
+impl ArchiveConfig {
     /// How long an entry may remain unarchived before the archive is overdue.
     fn overdue_after(self) -> Duration {
         self.interval.saturating_add(self.interval.max(GRACE_MIN))
@@ -85,7 +85,7 @@ pub(crate) struct FailedAttempt {
 #[derive(Debug, Default)]
 pub(crate) struct LocationState {
     pub(crate) progress: Progress,
-    pub(crate) marks: CutPoints,
+    pub(crate) marks: FileBoundaries,
     /// The latest report from each other member, and when the report arrived.
     reports: BTreeMap<NodeId, (Mono, Report)>,
     /// The index of the last archived entry, as verified by this member's own listing or upload.
@@ -100,8 +100,8 @@ pub(crate) struct LocationState {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Archive {
-    setting: Option<Setting>,
+pub(crate) struct ArchiveCoordinator {
+    setting: Option<ArchiveConfig>,
     pub(crate) state: LocationState,
     /// When this member's current upload attempt last made progress. `None` between attempts.
     pub(crate) last_progress_at: Option<Mono>,
@@ -111,7 +111,7 @@ pub(crate) struct Archive {
     /// upload task has started.
     pub(crate) errands: Option<mpsc::Sender<UploadRequest>>,
     /// When this member last sent its archive report, and the activity that it reported.
-    pub(crate) last_report: Option<(Mono, Activity)>,
+    pub(crate) last_report: Option<(Mono, UploadState)>,
     last_report_bytes: Bytes,
     /// The applied index when this member began to shut down. Entries up to this index are uploaded
     /// without waiting for the archive interval.
@@ -121,7 +121,7 @@ pub(crate) struct Archive {
     /// uploaded files for its own.
     pub(crate) awaits_map: bool,
     pub(crate) counts: ArchiveCounts,
-    pub(crate) coverage: Coverage,
+    pub(crate) coverage: CoverageTracker,
 }
 
 /// Returns the index just before the first log entry that this member can archive. In a shard
@@ -154,7 +154,7 @@ pub(crate) fn checked_index(local: &LocalNode, replica: &Replica) -> u64 {
     })
 }
 
-impl Archive {
+impl ArchiveCoordinator {
     /// Applies the node's backup schedule, and tells the replica which entries to retain for the
     /// archive. At startup, call this before the event loop runs and can compact the log.
     pub(crate) fn set_schedule(&mut self, schedule: Option<&Schedule>, replica: &mut Replica) {
@@ -163,7 +163,7 @@ impl Archive {
             // the archive.
             let location = Schedule { key_ids: String::new(), ..schedule.clone() }.place();
             let location = xxhash_rust::xxh3::xxh3_64(location.as_bytes());
-            Some(Setting { location, interval: schedule.archive_every? })
+            Some(ArchiveConfig { location, interval: schedule.archive_every? })
         });
         if setting.map(|it| it.location) != self.location() {
             self.state = LocationState::default();
@@ -188,7 +188,7 @@ impl Archive {
         local: &LocalNode,
         replica: &Replica,
         gossip_interval: &GossipInterval,
-        table: &Table,
+        table: &StatusTable,
         stalls: &StallDetector,
     ) {
         if replica.group().is_none() {
@@ -270,11 +270,11 @@ impl Archive {
         self.last_progress_at.is_some_and(|at| now.since(at) >= STALLED_AFTER)
     }
 
-    fn activity(&self, replica: &Replica) -> Activity {
+    fn activity(&self, replica: &Replica) -> UploadState {
         match self.last_progress_at {
-            Some(_) if !self.is_stalled(replica.now()) => Activity::Working,
-            None if self.state.failed.is_none() && replica.has_state() => Activity::Idle,
-            _ => Activity::Unable,
+            Some(_) if !self.is_stalled(replica.now()) => UploadState::Working,
+            None if self.state.failed.is_none() && replica.has_state() => UploadState::Idle,
+            _ => UploadState::Unable,
         }
     }
 
@@ -350,11 +350,12 @@ impl Archive {
     }
 
     /// Returns true if shutdown need not wait for the archive: either the entries applied before
-    /// [`Archive::begin_to_drain`] need no further upload, or this member cannot upload them.
+    /// [`ArchiveCoordinator::begin_to_drain`] need no further upload, or this member cannot upload
+    /// them.
     pub(crate) fn is_drained(&self, replica: &Replica) -> bool {
         self.setting.is_none()
             || self.drain_index.is_none_or(|index| index.0 <= self.state.progress.settled)
-            || self.activity(replica) == Activity::Unable
+            || self.activity(replica) == UploadState::Unable
             || !self.can_upload(replica)
     }
 

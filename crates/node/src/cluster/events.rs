@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use self::flushes::FlushLimiter;
 use self::shard_events::ShardEventQueue;
 use crate::context::local::LocalNode;
-use crate::context::outcome::Outcome;
+use crate::context::outcome::AdminResult;
 
 /// The number of cluster events retained for readers that are behind. The same number of shard
 /// events is retained in addition.
@@ -38,26 +38,26 @@ const READERS_MAX: usize = 1024;
 
 /// A client that has seen all cluster events and is waiting for the next one.
 #[derive(Debug)]
-struct Reader {
+struct EventWaiter {
     place: EventPlace,
-    reply_to: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<AdminResult>,
     since: Mono,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Events {
+pub(crate) struct EventLog {
     /// Identifies this run of the process, because event numbers start over after a restart.
     run: u64,
     retained: VecDeque<Event>,
     pub(crate) last: u64,
-    readers: Vec<Reader>,
+    readers: Vec<EventWaiter>,
     /// The leader that the last leader change event reported.
     leader: Option<NodeId>,
     flushes: FlushLimiter,
     pub(crate) for_root: ShardEventQueue,
 }
 
-impl Events {
+impl EventLog {
     pub(crate) fn new(run: u64) -> Self {
         Self { run, ..Self::default() }
     }
@@ -91,7 +91,12 @@ impl Events {
 
     /// Responds with the events after position `after`, as soon as there are any. Without `after`,
     /// the reader immediately gets the current position, so that it cannot miss a later event.
-    fn read(&mut self, after: Option<EventPlace>, reply_to: oneshot::Sender<Outcome>, now: Mono) {
+    fn read(
+        &mut self,
+        after: Option<EventPlace>,
+        reply_to: oneshot::Sender<AdminResult>,
+        now: Mono,
+    ) {
         let Some(place) = after else {
             let reply = AdminReply::Events { place: self.place(), events: Vec::new() };
             // The send fails if the reader has disconnected, which is harmless.
@@ -101,7 +106,7 @@ impl Events {
             let reason = "too many readers of events wait at this node".into();
             return drop(reply_to.send(Err(quorate_api::Error::Overloaded { reason })));
         }
-        self.readers.push(Reader { place, reply_to, since: now });
+        self.readers.push(EventWaiter { place, reply_to, since: now });
         self.respond(|_| false);
     }
 
@@ -253,7 +258,7 @@ impl Events {
         local: &LocalNode,
         replica: &Replica,
         after: Option<EventPlace>,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         if replica.is_ending() {
             let reason = "this node is shutting down".into();
@@ -426,7 +431,7 @@ mod tests {
 
     #[test]
     fn a_new_reader_gets_its_position_immediately_and_misses_no_later_event() {
-        let mut events = Events { run: 7, ..Events::default() };
+        let mut events = EventLog { run: 7, ..EventLog::default() };
         (1..=3).for_each(|number| events.push(event(number)));
         let (reply_to, mut answer) = oneshot::channel();
         events.read(None, reply_to, Mono::default());
@@ -458,7 +463,7 @@ mod tests {
 
     #[test]
     fn a_reader_gets_unseen_events_and_all_events_after_a_node_restart() {
-        let mut events = Events { run: 7, ..Events::default() };
+        let mut events = EventLog { run: 7, ..EventLog::default() };
         (1..=3).for_each(|number| events.push(event(number)));
         let numbers = |run, number| {
             let found = events.since(EventPlace { run, number });
@@ -471,7 +476,7 @@ mod tests {
 
     #[test]
     fn old_events_are_forgotten() {
-        let mut events = Events::default();
+        let mut events = EventLog::default();
         let last = EVENTS_MAX as u64 + 5;
         (1..=last).for_each(|number| events.push(event(number)));
         let found = events.since(EventPlace::default());
@@ -480,7 +485,7 @@ mod tests {
 
     #[test]
     fn flush_events_evict_only_other_flush_events() {
-        let mut events = Events::default();
+        let mut events = EventLog::default();
         events.push(event(1));
         (2..3000).for_each(|it| events.push(Event { kind: EventKind::Flushed, ..event(it) }));
         let found = events.since(EventPlace::default());

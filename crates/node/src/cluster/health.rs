@@ -14,32 +14,32 @@ pub(crate) mod rejected_join;
 pub(crate) mod round_trips;
 pub(crate) mod split_brain;
 
-use crate::cluster::archive::Archive;
+use crate::cluster::archive::ArchiveCoordinator;
 use crate::cluster::health::alarms::Alarms;
-use crate::cluster::health::cross_slot_file::CrossSlotFile;
+use crate::cluster::health::cross_slot_file::CrossSlotHistoryFile;
 use crate::cluster::health::disk::DiskMonitor;
 use crate::cluster::health::failure_detector::FailureDetector;
 use crate::cluster::health::gossip::Gossip;
 use crate::cluster::health::gossip_interval::GossipInterval;
-use crate::cluster::health::isolation::Isolation;
+use crate::cluster::health::isolation::PartitionDetector;
 use crate::cluster::health::rejected_join::RejectedJoin;
-use crate::cluster::health::round_trips::RoundTrips;
-use crate::cluster::health::split_brain::SplitBrain;
-use crate::cluster::reports::Reports;
+use crate::cluster::health::round_trips::RttMonitor;
+use crate::cluster::health::split_brain::SplitBrainGuard;
+use crate::cluster::reports::StatusCollector;
 
 /// The state of all health checks on this member.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) alarms: Alarms,
-    pub(crate) archive: Archive,
-    pub(crate) cross_slot_file: CrossSlotFile,
+    pub(crate) archive: ArchiveCoordinator,
+    pub(crate) cross_slot_file: CrossSlotHistoryFile,
     pub(crate) gossip: Gossip,
     pub(crate) disk: DiskMonitor,
     pub(crate) detector: FailureDetector,
-    pub(crate) isolation: Isolation,
+    pub(crate) isolation: PartitionDetector,
     pub(crate) rejected_join: RejectedJoin,
-    pub(crate) round_trips: RoundTrips,
-    pub(crate) split_brain: SplitBrain,
+    pub(crate) round_trips: RttMonitor,
+    pub(crate) split_brain: SplitBrainGuard,
     pub(crate) gossip_interval: GossipInterval,
-    pub(crate) reports: Reports,
+    pub(crate) reports: StatusCollector,
 }

@@ -28,7 +28,7 @@ use quorate_replica::{ClusterState, FatalError, Replica};
 use tokio::sync::oneshot;
 
 use crate::clients::pubsub::Hub;
-use crate::cluster::events::Events;
+use crate::cluster::events::EventLog;
 use crate::cluster::health::gossip::Gossip;
 use crate::cluster::membership::addresses::AddressBook;
 use crate::cluster::membership::departure::VoterRemoval;
@@ -37,9 +37,9 @@ use crate::cluster::membership::formats::MemberFormats;
 use crate::cluster::membership::healing::ManualTransfer;
 use crate::cluster::membership::votes::promotion;
 use crate::cluster::membership::zones::{ReportedZones, ZoneReporter};
-use crate::cluster::registration::{LINGER, Registration};
+use crate::cluster::registration::{IdentityWriter, LINGER};
 use crate::context::local::LocalNode;
-use crate::context::outcome::{Outcome, UNCONFIRMED, request_timeout, respond};
+use crate::context::outcome::{AdminResult, UNCONFIRMED, request_timeout, respond};
 
 /// A membership request that waits for the log entry at `index` to be applied.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ struct PendingChange {
     index: Index,
     term: Term,
     awaits: AwaitedEntry,
-    reply_to: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<AdminResult>,
     since: Mono,
 }
 
@@ -96,7 +96,7 @@ impl Membership {
         &mut self,
         replica: &mut Replica,
         change: &ConfigurationChange,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         let since = replica.now();
         match replica.change_members(change) {
@@ -124,7 +124,7 @@ impl Membership {
         &mut self,
         local: &mut LocalNode,
         replica: &mut Replica,
-        registration: &mut Registration,
+        registration: &mut IdentityWriter,
         entry: Option<&CommittedEntry>,
     ) {
         if let Some(entry) = entry {
@@ -168,8 +168,8 @@ impl Membership {
         &mut self,
         local: &mut LocalNode,
         replica: &mut Replica,
-        registration: &Registration,
-        events: &mut Events,
+        registration: &IdentityWriter,
+        events: &mut EventLog,
         before: &ClusterState,
     ) -> Result<(), FatalError> {
         // During a shard split, this learner applies the parent group's membership changes. Events
@@ -198,8 +198,8 @@ impl Membership {
         &mut self,
         local: &mut LocalNode,
         replica: &Replica,
-        registration: &Registration,
-        events: &mut Events,
+        registration: &IdentityWriter,
+        events: &mut EventLog,
         before: &ClusterState,
         term: Term,
     ) {

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use crate::cluster::membership::addresses::AddressBook;
 use crate::cluster::start::start_group;
-use crate::context::directories::{self, Role};
+use crate::context::directories::{self, BootstrapRole};
 use crate::context::identity::Identity;
 use crate::context::local::LocalNode;
 use crate::context::mailbox::{JobResult, ResultSender};
@@ -36,7 +36,7 @@ const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) type JoinFuture = oneshot::Receiver<Result<(), String>>;
 
 /// Tracks the pending writes of this node's identity file.
-pub(crate) struct Registration {
+pub(crate) struct IdentityWriter {
     lane: Box<dyn Lane>,
     /// Handshakes that wait for this node to become a member.
     callers: Vec<oneshot::Sender<Result<(), String>>>,
@@ -52,7 +52,7 @@ pub(crate) struct Registration {
     results: ResultSender,
 }
 
-impl Registration {
+impl IdentityWriter {
     pub(crate) fn new(tasks: &dyn Tasks, results: ResultSender) -> Self {
         Self {
             lane: tasks.lane("identity"),
@@ -135,7 +135,7 @@ impl Registration {
         // A node that agreed to bootstrap is an initial member, even if the other nodes have
         // bootstrapped first and are now adding it.
         let is_initial = local.identity.cluster.0 == 0 && local.identity.pledge.0 != 0;
-        let role = if is_initial { Role::Initial } else { Role::Other };
+        let role = if is_initial { BootstrapRole::Initial } else { BootstrapRole::Other };
         self.results.run(&*self.lane, move || {
             let saved = directories::save(&*disk, &dir, &identity, role);
             JobResult::IdentitySaved(Box::new(identity), saved)

@@ -29,7 +29,7 @@ const LEADERLESS_AFTER: Duration = Duration::from_secs(5);
 
 /// The status of a shard, as reported by one of its members.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Row {
+pub struct ShardStatusRow {
     /// The reporting member's status. Only some of the fields are sent to other nodes.
     pub status: Arc<Status>,
     /// The voters that are eligible for a leadership transfer. Only the shard's leader reports
@@ -48,7 +48,7 @@ pub struct Row {
     /// confirmed the shard's voters with a linearizable read. 0 if the voters are unconfirmed.
     pub confirmed: u64,
     /// The progress of the shard's archive, if archiving is enabled.
-    pub archive: ArchiveRow,
+    pub archive: ArchiveProgress,
     /// The estimated size of the keys that eviction must keep, or 0 before the first sample. Valid
     /// only if the shard can evict keys of the cache list.
     pub kept_bytes: u64,
@@ -57,7 +57,7 @@ pub struct Row {
 /// The archive progress of one group, as shared with all nodes. Times are Unix milliseconds, and 0
 /// means unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ArchiveRow {
+pub struct ArchiveProgress {
     /// The timestamp of the last applied entry.
     pub stamp_ms: u64,
     /// The timestamp of the last archived entry.
@@ -69,7 +69,7 @@ pub struct ArchiveRow {
     pub end: RecoveryPoint,
 }
 
-impl ArchiveRow {
+impl ArchiveProgress {
     /// Copies the restorable range from `other`, unless this row's reporter knows the range itself.
     /// The watermark is not copied, because it is valid only for its reporter's backup location.
     fn complete_from(&mut self, other: &Self) {
@@ -81,7 +81,7 @@ impl ArchiveRow {
     }
 }
 
-impl Row {
+impl ShardStatusRow {
     /// Returns the status of this shard's member on the node `name`.
     pub fn member(&self, name: &str) -> Option<&MemberStatus> {
         self.status.members.iter().find(|member| member.id == name)
@@ -97,13 +97,13 @@ impl Row {
 /// The status of all nodes and shards, as collected by the root group's leader. A single node's
 /// report uses the same type, with only that node's data.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Table {
+pub struct StatusTable {
     /// The load of each node, by node name.
     pub loads: BTreeMap<String, ReportedLoad>,
     /// The reported status of each shard.
-    pub shards: BTreeMap<ShardId, Row>,
-    /// Asks each shard's leader to [confirm](Row::confirmed) its voters after its node has applied
-    /// this log index of the root group. 0 if no confirmation is requested.
+    pub shards: BTreeMap<ShardId, ShardStatusRow>,
+    /// Asks each shard's leader to [confirm](ShardStatusRow::confirmed) its voters after its node
+    /// has applied this log index of the root group. 0 if no confirmation is requested.
     pub asked: u64,
     /// The reason why a required shard move is blocked, if any.
     pub obstacle: Option<String>,
@@ -116,7 +116,7 @@ pub struct Table {
     pub ends_ms: u64,
 }
 
-impl Table {
+impl StatusTable {
     /// The names of the nodes that have a stalled member in any shard.
     pub fn stalled_nodes(&self) -> BTreeSet<&str> {
         self.shards.values().flat_map(|row| &row.stalled).map(String::as_str).collect()
@@ -126,16 +126,16 @@ impl Table {
 /// A root group member's copy of the cluster status table. A new leader continues from the last
 /// table that it received.
 #[derive(Debug, Default)]
-pub(crate) struct Reports {
-    pub(crate) table: Arc<Table>,
+pub(crate) struct StatusCollector {
+    pub(crate) table: Arc<StatusTable>,
     /// When each shard's current report arrived. Only the root group's leader maintains this.
     received_at: BTreeMap<ShardId, Mono>,
 }
 
-impl Reports {
+impl StatusCollector {
     /// Merges a status report from the node `from` and responds with the full table.
     pub(crate) fn on_report(&mut self, replica: &Replica, from: NodeId, report: Bytes) {
-        match Table::decode(report) {
+        match StatusTable::decode(report) {
             Ok(report) => {
                 self.merge(report, replica.now());
                 replica.send_frame(from, LinkKind::Bulk, &self.frame());
@@ -147,7 +147,7 @@ impl Reports {
     /// Replaces the local status table with the received table, if `from` is the root group's
     /// leader.
     pub(crate) fn on_table(&mut self, replica: &Replica, from: NodeId, table: Bytes) {
-        match Table::decode(table) {
+        match StatusTable::decode(table) {
             Ok(table) if replica.leader() == Some(from) => {
                 *self = Self { table: Arc::new(table), received_at: BTreeMap::new() };
             }
@@ -160,7 +160,7 @@ impl Reports {
         Frame::Table { table: self.table.encode() }
     }
 
-    pub(crate) fn merge(&mut self, report: Table, now: Mono) {
+    pub(crate) fn merge(&mut self, report: StatusTable, now: Mono) {
         let table = Arc::make_mut(&mut self.table);
         table.loads.extend(report.loads);
         let position = |of: &Option<SplitProgress>| of.as_ref().map(|it| (it.number, it.step));
@@ -169,7 +169,8 @@ impl Reports {
         }
         for (shard, mut row) in report.shards {
             let is_fresh = now.since(*self.received_at.entry(shard).or_insert(now)) < STALE_AFTER;
-            let outranks = |old: &Row| old.status.id != row.status.id && old.rank() > row.rank();
+            let outranks =
+                |old: &ShardStatusRow| old.status.id != row.status.id && old.rank() > row.rank();
             // A leader without backup settings does not know what the other members have archived.
             if let Some(old) = table.shards.get_mut(&shard) {
                 if is_fresh && outranks(old) {
@@ -212,30 +213,31 @@ mod tests {
 
     #[test]
     fn a_follower_supplies_the_restorable_range_if_the_leader_does_not_archive() {
-        let mut reports = Reports::default();
+        let mut reports = StatusCollector::default();
         let end = RecoveryPoint { index: 5, at_ms: 8 };
-        let known = ArchiveRow { stamp_ms: 9, archived_ms: 8, from_ms: 7, end };
-        let range = ArchiveRow { archived_ms: 8, from_ms: 7, ..ArchiveRow::default() };
-        let without_backup = ArchiveRow { from_ms: 0, ..known };
+        let known = ArchiveProgress { stamp_ms: 9, archived_ms: 8, from_ms: 7, end };
+        let range = ArchiveProgress { archived_ms: 8, from_ms: 7, ..ArchiveProgress::default() };
+        let without_backup = ArchiveProgress { from_ms: 0, ..known };
         for (id, role, archive, expected) in [
-            ("a", Role::Leader, ArchiveRow::default(), ArchiveRow::default()),
+            ("a", Role::Leader, ArchiveProgress::default(), ArchiveProgress::default()),
             ("b", Role::Follower, known, range),
-            ("c", Role::Follower, ArchiveRow::default(), range),
-            ("a", Role::Leader, ArchiveRow::default(), range),
+            ("c", Role::Follower, ArchiveProgress::default(), range),
+            ("a", Role::Leader, ArchiveProgress::default(), range),
             ("a", Role::Leader, without_backup, without_backup),
             ("b", Role::Follower, known, without_backup),
         ] {
             let status = Status { id: id.to_owned(), role, ..Status::default() };
-            let row = Row { status: status.into(), archive, ..Row::default() };
+            let row =
+                ShardStatusRow { status: status.into(), archive, ..ShardStatusRow::default() };
             let shards = [(ShardId(1), row)].into();
-            reports.merge(Table { shards, ..Table::default() }, Mono::default());
+            reports.merge(StatusTable { shards, ..StatusTable::default() }, Mono::default());
             assert_eq!(reports.table.shards[&ShardId(1)].archive, expected, "{id}");
         }
     }
 
     #[test]
     fn the_table_keeps_the_report_of_the_newest_leader_until_it_is_stale() {
-        let mut reports = Reports::default();
+        let mut reports = StatusCollector::default();
         for (second, id, term, role, expected) in [
             (0, "a", 1, Role::Follower, "a"),
             (0, "b", 1, Role::Leader, "b"),
@@ -245,8 +247,15 @@ mod tests {
             (4, "a", 2, Role::Follower, "a"),
         ] {
             let status = Status { id: id.to_owned(), term, role, leader: 7, ..Status::default() };
-            let shards = [(ShardId(1), Row { status: status.into(), ..Row::default() })].into();
-            reports.merge(Table { shards, ..Table::default() }, Mono(Duration::from_secs(second)));
+            let shards = [(
+                ShardId(1),
+                ShardStatusRow { status: status.into(), ..ShardStatusRow::default() },
+            )]
+            .into();
+            reports.merge(
+                StatusTable { shards, ..StatusTable::default() },
+                Mono(Duration::from_secs(second)),
+            );
             assert_eq!(reports.table.shards[&ShardId(1)].status.id, expected, "{second} {id}");
         }
         for (second, leader) in [(8, 7), (9, 0)] {

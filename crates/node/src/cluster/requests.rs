@@ -27,7 +27,7 @@ use crate::cluster::status::status;
 use crate::context::config::GROUP;
 use crate::context::local::LocalNode;
 use crate::context::outcome::{
-    Outcome, UNCONFIRMED, refused, request_timeout, respond, transfer_timeout,
+    AdminResult, UNCONFIRMED, refused, request_timeout, respond, transfer_timeout,
 };
 
 /// A request to remove or demote the leader, which is deferred until leadership has been
@@ -35,7 +35,7 @@ use crate::context::outcome::{
 #[derive(Debug)]
 struct DeferredRequest {
     request: AdminRequest,
-    reply_to: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<AdminResult>,
     since: Mono,
     /// When the leadership transfer was last attempted. Raft abandons a transfer after an election
     /// timeout, so this node retries it.
@@ -46,7 +46,7 @@ struct DeferredRequest {
 /// response.
 #[derive(Debug)]
 struct ForwardedRequest {
-    reply_to: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<AdminResult>,
     since: Mono,
     /// The leader's node ID, if the request removes the leader itself.
     removed_leader: Option<NodeId>,
@@ -54,13 +54,13 @@ struct ForwardedRequest {
 
 /// The administrative requests that are pending on this node.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
+pub(crate) struct AdminRequests {
     forwarded: BTreeMap<u64, ForwardedRequest>,
     /// Forwarded requests that arrived before this new leader had applied an entry of its term.
-    early: Vec<(AdminRequest, oneshot::Sender<Outcome>, Mono)>,
+    early: Vec<(AdminRequest, oneshot::Sender<AdminResult>, Mono)>,
     /// Callers whose request to remove the leader is applied but not confirmed yet, each with the
     /// term of the removal entry.
-    unconfirmed_removals: Vec<(Term, oneshot::Sender<Outcome>)>,
+    unconfirmed_removals: Vec<(Term, oneshot::Sender<AdminResult>)>,
     last_request_id: u64,
     /// Requests to remove or demote this leader, which are forwarded once another node is the
     /// leader.
@@ -68,7 +68,7 @@ pub(crate) struct Requests {
     transfers: Transfers,
 }
 
-impl Requests {
+impl AdminRequests {
     /// Creates an empty set of pending requests. The IDs of forwarded requests start after `epoch`.
     pub(crate) fn new(epoch: u64) -> Self {
         Self { last_request_id: epoch, ..Self::default() }
@@ -102,7 +102,7 @@ impl Requests {
         membership: &mut Membership,
         health: &Health,
         request: AdminRequest,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         // Read-only scripts run on the client's node, so try to kill them here first.
         if request == AdminRequest::KillScript && replica.kill_reading_scripts() {
@@ -182,7 +182,7 @@ impl Requests {
         membership: &mut Membership,
         health: &Health,
         request: AdminRequest,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         let action = match request {
             AdminRequest::Leave { member, quorum_check } => leave(replica, &member, quorum_check),
@@ -240,7 +240,7 @@ impl Requests {
         membership: &mut Membership,
         health: &Health,
         request: AdminRequest,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         let since = replica.now();
         self.deferred.push(DeferredRequest { request, reply_to, since, tried_at: None });

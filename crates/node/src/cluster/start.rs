@@ -10,7 +10,7 @@ use quorate_replica::{FatalError, Replica};
 
 use crate::cluster::membership::addresses::AddressBook;
 use crate::context::config::JoinMode;
-use crate::context::directories::{self, Role};
+use crate::context::directories::{self, BootstrapRole};
 use crate::context::local::LocalNode;
 use crate::context::start_error::StartError;
 
@@ -85,7 +85,7 @@ pub(crate) fn bootstrap_cluster(
     identity.cluster = first.cluster;
     identity.node = node;
     identity.shards = local.config.sharding.shards();
-    directories::save(&*local.env.disk, &local.config.data_dir, &identity, Role::Initial)?;
+    directories::save(&*local.env.disk, &local.config.data_dir, &identity, BootstrapRole::Initial)?;
     local.set_identity(replica, identity);
     tracing::info!(cluster = %local.identity.cluster, "bootstrapped a cluster");
     start_group(local, replica, addresses, local.now()).map_err(|stop| StartError::Snapshot(stop.0))

@@ -7,7 +7,7 @@ use quorate_consensus::{Group, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{DesiredRole, Member};
 
-use crate::cluster::archive::Archive;
+use crate::cluster::archive::ArchiveCoordinator;
 use crate::cluster::health::Health;
 use crate::cluster::health::failure_detector::FailureDetector;
 use crate::cluster::membership::Membership;
@@ -67,7 +67,7 @@ pub(crate) fn status(
 pub(crate) fn backup_status(
     local: &LocalNode,
     replica: &Replica,
-    archive: &Archive,
+    archive: &ArchiveCoordinator,
 ) -> Option<BackupStatus> {
     let schedule = local.config.backups.clone()?;
     let version = replica.keyspace().backups().0;

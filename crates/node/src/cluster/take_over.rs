@@ -28,7 +28,7 @@ use quorate_replica::{FatalError, Replica};
 
 use self::calls::Notifications;
 use crate::cluster::membership::addresses::AddressBook;
-use crate::cluster::registration::Registration;
+use crate::cluster::registration::IdentityWriter;
 use crate::context::local::LocalNode;
 use crate::context::rejection::PeerRejection;
 
@@ -110,7 +110,7 @@ enum StandbyWait {
 
 /// This node's state in a cluster take-over, as a member of either the old or the new cluster.
 #[derive(Debug, Default)]
-pub(crate) struct TakeOver {
+pub(crate) struct TakeOverState {
     calls: Notifications,
     rounds: u64,
     last_round_at: Option<Mono>,
@@ -121,7 +121,7 @@ pub(crate) struct TakeOver {
     wait: StandbyWait,
 }
 
-impl TakeOver {
+impl TakeOverState {
     /// Returns the new cluster's ID if the handshake announces that this node's cluster was taken
     /// over, and records that the sender is aware of the take-over.
     pub(crate) fn on_handshake(&mut self, local: &LocalNode, hello: &Hello) -> Option<ClusterId> {
@@ -144,7 +144,7 @@ impl TakeOver {
         local: &LocalNode,
         replica: &mut Replica,
         addresses: &AddressBook,
-        registration: &Registration,
+        registration: &IdentityWriter,
     ) -> Result<(), FatalError> {
         if local.is_shard() {
             return Ok(());

@@ -42,7 +42,7 @@ pub type Updates = BTreeMap<String, Update>;
 
 /// The cluster-wide settings that the server process publishes to the other members.
 #[derive(Clone, Debug, Default)]
-pub struct Publication {
+pub struct PublishedSettings {
     /// The updates that other members should adopt.
     pub updates: Updates,
     /// The version of the last `max-memory` update that this node has processed, or 0.
@@ -65,7 +65,7 @@ pub(crate) struct LimitVersions {
 /// The cluster-wide settings that this member and the other members publish.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterSettings {
-    own: Publication,
+    own: PublishedSettings,
     received: BTreeMap<NodeId, Updates>,
     /// The newest update of each setting, among this member's updates and all received updates.
     newest: watch::Sender<Updates>,
@@ -76,7 +76,7 @@ pub(crate) struct ClusterSettings {
 }
 
 impl ClusterSettings {
-    pub(crate) fn publish(&mut self, publication: Publication) {
+    pub(crate) fn publish(&mut self, publication: PublishedSettings) {
         self.versions.own = Some(publication.limit_version);
         self.own = publication;
         self.merge();
@@ -198,7 +198,11 @@ mod tests {
         let update = Update { version, value: value.map(str::to_owned) };
         let updates = Updates::from([(MAX_MEMORY.to_owned(), update)]);
         let mut member = ClusterSettings::default();
-        member.publish(Publication { updates, limit_version: version, memory_capacity_bytes: 0 });
+        member.publish(PublishedSettings {
+            updates,
+            limit_version: version,
+            memory_capacity_bytes: 0,
+        });
         member
     }
 

@@ -25,7 +25,7 @@ const DELETED: &str = "deleted";
 /// Whether the node that is saving its identity is about to become an initial member of a new
 /// cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum BootstrapRole {
     Initial,
     Other,
 }
@@ -113,8 +113,13 @@ fn remove_all(disk: &dyn Disk, parent: &Path, name: &str) -> io::Result<()> {
 
 /// Saves `identity`. An initial member first creates the shard directories. It can safely overwrite
 /// shard identities left by a crash, because they have never been used.
-pub(crate) fn save(disk: &dyn Disk, dir: &Path, identity: &Identity, role: Role) -> io::Result<()> {
-    let shards_to_create = if role == Role::Initial { identity.shards } else { 0 };
+pub(crate) fn save(
+    disk: &dyn Disk,
+    dir: &Path,
+    identity: &Identity,
+    role: BootstrapRole,
+) -> io::Result<()> {
+    let shards_to_create = if role == BootstrapRole::Initial { identity.shards } else { 0 };
     for shard in 1..=shards_to_create {
         let shard_dir = directory_of(dir, ShardId(shard));
         disk.create_dir_all(&shard_dir)?;

@@ -24,7 +24,7 @@ pub(crate) struct LocalNode {
     /// True until the node has found the permit that it needs to bootstrap a cluster.
     pub(crate) lacks_permit: bool,
     pub(crate) started_at: Mono,
-    pub(crate) backup_age: quorate_api::backup::Age,
+    pub(crate) backup_age: quorate_api::backup::BackupAge,
     /// The state copied from the root group's member on this node. Only used by shard members.
     pub(crate) of_root: RootState,
     /// The lock on the data directory, held until the node is dropped.

@@ -7,7 +7,7 @@ use quorate_consensus::Pace;
 use tokio::sync::oneshot;
 
 /// The outcome of an administrative request.
-pub(crate) type Outcome = Result<AdminReply, Error>;
+pub(crate) type AdminResult = Result<AdminReply, Error>;
 
 /// The minimum timeout of an administrative request, which may have to commit an entry or wait for
 /// an election.
@@ -34,10 +34,10 @@ pub(crate) const UNCONFIRMED: &str = "the member was removed, but another node t
     meanwhile; keep its data until the others have shown that they go on without it";
 
 /// Sends `outcome` to the caller, or discards it if the caller has stopped waiting.
-pub(crate) fn respond(reply_to: oneshot::Sender<Outcome>, outcome: Outcome) {
+pub(crate) fn respond(reply_to: oneshot::Sender<AdminResult>, outcome: AdminResult) {
     drop(reply_to.send(outcome));
 }
 
-pub(crate) fn refused(text: impl Into<String>) -> Outcome {
+pub(crate) fn refused(text: impl Into<String>) -> AdminResult {
     Ok(AdminReply::Refused(text.into()))
 }

@@ -11,7 +11,7 @@ use quorate_api::Error;
 use quorate_api::error::cause;
 use quorate_consensus::peers::ClusterId;
 
-use crate::context::outcome::{Outcome, refused};
+use crate::context::outcome::{AdminResult, refused};
 
 /// A cause of rejection on which the rejected peer acts. Its [`Display`](fmt::Display) text is the
 /// whole rejection, unless the variant says otherwise.
@@ -93,8 +93,8 @@ pub(crate) fn is_permanent_refusal(reason: &str) -> bool {
     !is_temporary && cause::parse(reason).is_none()
 }
 
-/// Converts the leader's rejection of a forwarded join request back into an [`Outcome`].
-pub(crate) fn parse_refusal(reason: String) -> Outcome {
+/// Converts the leader's rejection of a forwarded join request back into an [`AdminResult`].
+pub(crate) fn parse_refusal(reason: String) -> AdminResult {
     match cause::parse(&reason) {
         Some(error @ (Error::NotApplied { .. } | Error::Unknown { .. })) => Err(error),
         // These errors describe the leader, and not the node that has forwarded the request.

@@ -17,7 +17,7 @@ use crate::context::mailbox::{JobResult, ResultSender};
 /// How often to measure the free disk space, which other programs can also consume.
 const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Volume {
+pub(crate) struct VolumeMonitor {
     pub(crate) log: SharedLog,
     pub(crate) lane: Box<dyn Lane>,
     results: ResultSender,
@@ -42,7 +42,7 @@ pub(crate) fn measure(disk: &dyn Disk, data_dir: &Path) -> io::Result<DiskUsage>
     Ok(DiskUsage { free: disk.free_bytes(data_dir)?, used })
 }
 
-impl Volume {
+impl VolumeMonitor {
     pub(crate) fn new(log: SharedLog, tasks: &dyn Tasks, results: ResultSender) -> Self {
         Self {
             log,

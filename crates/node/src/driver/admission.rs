@@ -17,7 +17,7 @@ use crate::cluster::membership::formats::check_format;
 use crate::cluster::membership::handshake::Decision;
 use crate::cluster::membership::splits::is_unknown_learner;
 use crate::cluster::take_over;
-use crate::context::outcome::{Outcome, refused};
+use crate::context::outcome::{AdminResult, refused};
 use crate::context::rejection::{PeerRejection, parse_refusal};
 use crate::driver::Driver;
 use crate::driver::join_memory;
@@ -213,7 +213,7 @@ fn fence_node(driver: &mut Driver, by: ClusterId) {
 /// # Errors
 /// The request may succeed on a retry, or may already have succeeded. A permanent rejection is
 /// returned as `AdminReply::Refused` instead of an error.
-pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
+pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> AdminResult {
     let leads = {
         let Driver { local, replica, leadership, .. } = &*driver.borrow();
         if replica.group().is_none() || replica.is_forking() {
@@ -231,7 +231,7 @@ pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> 
     outcome
 }
 
-async fn admit(driver: &RefCell<Driver>, info: &NodeInfo) -> Outcome {
+async fn admit(driver: &RefCell<Driver>, info: &NodeInfo) -> AdminResult {
     if let Some(reason) = join_memory::refusal(driver, info).await? {
         return refused(reason);
     }
@@ -246,7 +246,7 @@ async fn admit(driver: &RefCell<Driver>, info: &NodeInfo) -> Outcome {
     })
 }
 
-async fn forward(driver: &RefCell<Driver>, info: NodeInfo) -> Outcome {
+async fn forward(driver: &RefCell<Driver>, info: NodeInfo) -> AdminResult {
     let (addr, env, secret) = {
         let Driver { local, replica, membership, .. } = &*driver.borrow();
         let leader = replica.leader().filter(|leader| *leader != local.identity.node);

@@ -11,11 +11,11 @@ use quorate_replica::frames::Frame;
 
 use crate::clients::compaction::Compactor;
 use crate::clients::lease_clock::LeaseClock;
-use crate::cluster::health::gossip_interval::Announcer;
+use crate::cluster::health::gossip_interval::OutageAnnouncer;
 use crate::cluster::membership::healing::HealthTracker;
 use crate::cluster::membership::stalls::StallDetector;
 use crate::cluster::membership::zones::ReportedZones;
-use crate::cluster::reports::Table;
+use crate::cluster::reports::StatusTable;
 use crate::driver::Driver;
 
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(crate) struct Leader {
     stalls: StallDetector,
     pub(crate) healing: HealthTracker,
     zones: ReportedZones,
-    announcer: Announcer,
+    announcer: OutageAnnouncer,
     lease_clock: LeaseClock,
     compactor: Compactor,
 }
@@ -125,7 +125,7 @@ impl Driver {
     }
 
     /// Delivers this node's status report to the root group's leader.
-    pub(crate) fn report_status(&mut self, report: Table) {
+    pub(crate) fn report_status(&mut self, report: StatusTable) {
         let Self { replica, leadership, health, .. } = self;
         if leadership.get(replica).is_some() {
             health.reports.merge(report, replica.now());

@@ -23,17 +23,17 @@ use quorate_replica::{
     ApplyError, Replica, ReplicaInit, StateMachine, WorkerThreads, fit_log, format,
 };
 
-use crate::clients::compaction::History;
+use crate::clients::compaction::RevisionAges;
 use crate::clients::pubsub::Hub;
 use crate::clients::tracking::Tracking;
 use crate::clients::watchers::Watchers;
-use crate::cluster::events::Events;
+use crate::cluster::events::EventLog;
 use crate::cluster::health::Health;
 use crate::cluster::membership::Membership;
-use crate::cluster::registration::Registration;
-use crate::cluster::requests::Requests;
+use crate::cluster::registration::IdentityWriter;
+use crate::cluster::requests::AdminRequests;
 use crate::cluster::start::start_or_bootstrap;
-use crate::cluster::take_over::{self, TakeOver};
+use crate::cluster::take_over::{self, TakeOverState};
 use crate::context::config::{Config, ENGINE_DIR, GROUP, factory_of};
 use crate::context::directories;
 use crate::context::identity::{self, Identity, IdentityError};
@@ -41,7 +41,7 @@ use crate::context::join_status::{JoinStatus, at_first};
 use crate::context::local::{LocalNode, RootState};
 use crate::context::mailbox::Mailbox;
 use crate::context::start_error::StartError;
-use crate::context::volume::{self, Volume};
+use crate::context::volume::{self, VolumeMonitor};
 use crate::driver::Driver;
 use crate::driver::directory;
 use crate::driver::leader::Leadership;
@@ -522,7 +522,7 @@ fn assemble(
         identity,
         join_status: JoinStatus::default(),
         started_at: env.clock.now(),
-        backup_age: quorate_api::backup::Age::default(),
+        backup_age: quorate_api::backup::BackupAge::default(),
         of_root: RootState::default(),
         _lock: lock,
     };
@@ -531,21 +531,21 @@ fn assemble(
         inbox: Inbox::new(local.config.share),
         local,
         replica,
-        registration: Registration::new(&*env.tasks, mailbox.sender()),
-        volume: Volume::new(log, &*env.tasks, mailbox.sender()),
+        registration: IdentityWriter::new(&*env.tasks, mailbox.sender()),
+        volume: VolumeMonitor::new(log, &*env.tasks, mailbox.sender()),
         mailbox,
         backup_lane: None,
         backed_up_ms: None,
         exports: std::sync::Arc::default(),
         membership: Membership::new(channels.clone()),
-        requests: Requests::new(epoch),
-        take_over: TakeOver::default(),
+        requests: AdminRequests::new(epoch),
+        take_over: TakeOverState::default(),
         health,
-        events: Events::new(epoch),
+        events: EventLog::new(epoch),
         channels,
         tracking: Tracking::default(),
         watchers,
-        history: History::default(),
+        history: RevisionAges::default(),
         leadership: Leadership::default(),
     })
 }

@@ -14,6 +14,9 @@ mod stream;
 pub use entries::{EntryReader, EntryWriter};
 pub(crate) use export::export;
 pub use file::{BackupError, BlockReader, Header, START_BYTES};
-pub use parts::{CENSUS_FORMAT, Contents, FrozenPart, OwnedKeys, Part, put_census, read_census};
-pub use stream::{Reader, write_backup};
+pub use parts::{
+    CENSUS_FORMAT, FrozenGroupView, OwnedKeys, ShardSummary, TableOfContents, put_census,
+    read_census,
+};
+pub use stream::{ConsumerKind, write_backup};
 pub(crate) use stream::{back_up, barrier, on_lane};

@@ -38,7 +38,7 @@ use quorate_replica::members::{DesiredRole, Member};
 use quorate_replica::{FatalError, Replica};
 
 use crate::cluster::membership::addresses::AddressBook;
-use crate::cluster::registration::Registration;
+use crate::cluster::registration::IdentityWriter;
 use crate::cluster::start::{InitialState, bootstrap_cluster};
 use crate::context::identity::PERMIT;
 use crate::context::local::LocalNode;
@@ -352,7 +352,7 @@ async fn probe_seeds(node: &Node, seeds: &[String]) -> Vec<Responder> {
 fn start_plan(
     local: &mut LocalNode,
     replica: &mut Replica,
-    registration: &Registration,
+    registration: &IdentityWriter,
     addresses: &mut AddressBook,
     plan: &Plan,
 ) -> Result<(), FatalError> {

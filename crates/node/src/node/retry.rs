@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use quorate_api::error::cause::Cause;
-use quorate_api::retry::{Operation, RetryPolicy};
+use quorate_api::retry::{RequestKind, RetryPolicy};
 use quorate_api::{AdminReply, AdminRequest, Error};
 
 use super::Node;
-use crate::context::outcome::{Outcome, transfer_timeout};
+use crate::context::outcome::{AdminResult, transfer_timeout};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -30,9 +30,9 @@ impl Node {
     ///
     /// A shard member does not retry, because its node recomputes every membership change from the
     /// root group's state.
-    pub(super) async fn retry_while_busy<F>(&self, attempt: impl Fn() -> F) -> Outcome
+    pub(super) async fn retry_while_busy<F>(&self, attempt: impl Fn() -> F) -> AdminResult
     where
-        F: Future<Output = Outcome>,
+        F: Future<Output = AdminResult>,
     {
         let (clock, timeout, is_shard) = self.with(|driver| {
             let local = &driver.local;
@@ -43,7 +43,7 @@ impl Node {
             let is_busy = Cause::ChangeInProgress.is_cause_of(error);
             (is_busy && !is_shard && clock.now() < deadline).then_some(RETRY_INTERVAL)
         };
-        let policy = RetryPolicy::for_client(Operation::Write);
+        let policy = RetryPolicy::for_client(RequestKind::Write);
         policy.run(schedule, |pause| clock.sleep(pause), async || attempt().await).await
     }
 }

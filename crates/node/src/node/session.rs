@@ -17,7 +17,7 @@ use quorate_replica::{BlockingStreamRead, SharedSession};
 
 use crate::driver::Driver;
 use crate::node::Node;
-use crate::node::tracker::NodeTracker;
+use crate::node::tracker::TrackingHandle;
 
 /// One client connection's command pipeline on this node.
 pub(crate) struct NodeSession {
@@ -93,7 +93,7 @@ impl Session for NodeSession {
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        Ok(Box::new(NodeTracker::new(&self.driver, &self.pipeline, queue)))
+        Ok(Box::new(TrackingHandle::new(&self.driver, &self.pipeline, queue)))
     }
 
     fn seen_index(&self) -> u64 {

@@ -5,14 +5,14 @@ use quorate_api::settings::LiveSettings;
 use tokio::sync::watch;
 
 use super::Node;
-use crate::context::cluster_settings::{Publication, Updates};
+use crate::context::cluster_settings::{PublishedSettings, Updates};
 use crate::context::config::{live_settings, set_live_settings};
 
 impl Node {
     /// Sends the cluster-wide settings of this node to the other members from now on. A caller must
     /// also process [`Node::cluster_settings`], or the others will ignore this node's memory limit.
     #[doc(hidden)]
-    pub fn publish_settings(&self, publication: Publication) {
+    pub fn publish_settings(&self, publication: PublishedSettings) {
         let driver = &mut *self.driver.borrow_mut();
         let gossip = &mut driver.health.gossip;
         gossip.machines.settings.publish(publication);

@@ -44,7 +44,7 @@ use crate::node::backup::barrier;
 pub use crate::cluster::events::shard_events::ShardEvent;
 pub use crate::cluster::health::machines::SplitBlockers;
 pub use crate::cluster::membership::zone_spread::ZoneSpread;
-pub use crate::cluster::reports::{ArchiveRow, Row, Table};
+pub use crate::cluster::reports::{ArchiveProgress, ShardStatusRow, StatusTable};
 pub use crate::context::directories::{
     cluster_of_shard, delete, directory_of, finish_deleting, shards_in,
 };
@@ -85,7 +85,7 @@ pub struct RootReport {
     /// The names and peer addresses of the reachable nodes. A join request to a dead node would
     /// block for half a minute, during which the shard would be missing a voter.
     reachable: Vec<(String, String)>,
-    table: Arc<Table>,
+    table: Arc<StatusTable>,
     /// The reason why the root group's member rejects clients, if it does.
     closed_reason: Option<String>,
     /// True if the root group has versioned keys or leases.

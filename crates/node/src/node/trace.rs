@@ -14,7 +14,7 @@ use quorate_consensus::observer::{AppendedEntry, FaultInjectionPoint, GroupObser
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Clock;
-use quorate_keyspace::{Keyspace, WorkDone};
+use quorate_keyspace::{Keyspace, WorkUnits};
 use quorate_replica::observer::{AppliedEntryId, SimulationObserver};
 
 use crate::Node;
@@ -132,5 +132,5 @@ impl SimulationObserver for Recorder {
     fn stood(&self, _: NodeId, _: &Keyspace) {}
     fn leased(&self, _: NodeId) {}
     fn applied(&self, _: NodeId, _: AppliedEntryId, _: &Keyspace) {}
-    fn turned(&self, _: NodeId, _: WorkDone) {}
+    fn turned(&self, _: NodeId, _: WorkUnits) {}
 }

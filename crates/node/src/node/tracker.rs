@@ -13,14 +13,14 @@ use crate::clients::tracking::{ClientId, prefix_bytes};
 use crate::driver::Driver;
 
 /// The handle of one connection that has enabled tracking. Dropping the handle disables tracking.
-pub(crate) struct NodeTracker {
+pub(crate) struct TrackingHandle {
     driver: Rc<RefCell<Driver>>,
     session: SharedSession,
     id: ClientId,
     prefixes: Charge,
 }
 
-impl NodeTracker {
+impl TrackingHandle {
     pub(crate) fn new(
         driver: &Rc<RefCell<Driver>>,
         session: &SharedSession,
@@ -34,7 +34,7 @@ impl NodeTracker {
     }
 }
 
-impl Tracker for NodeTracker {
+impl Tracker for TrackingHandle {
     fn read(&mut self, keys: &[&[u8]]) {
         self.driver.borrow_mut().tracking.read(self.id, keys);
     }
@@ -56,7 +56,7 @@ impl Tracker for NodeTracker {
     }
 }
 
-impl Drop for NodeTracker {
+impl Drop for TrackingHandle {
     fn drop(&mut self) {
         self.session.sign_writes(None);
         // The driver can only be borrowed already if this drop runs during a panic.

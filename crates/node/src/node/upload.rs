@@ -15,9 +15,9 @@ use quorate_replica::Replica;
 use quorate_replica::describe::logged;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::archive::marks::CutPoint;
+use crate::cluster::archive::marks::FileBoundary;
 use crate::cluster::archive::report::Progress;
-use crate::cluster::archive::{Archive, FailedAttempt, checked_index, log_base};
+use crate::cluster::archive::{ArchiveCoordinator, FailedAttempt, checked_index, log_base};
 use crate::context::config::GROUP;
 use crate::driver::Driver;
 use crate::node::Node;
@@ -73,7 +73,7 @@ struct Attempt {
 impl Attempt {
     /// Records that the attempt has made progress, and runs `act`. Fails if the configured backup
     /// location has changed since the attempt started.
-    fn step<T>(&self, act: impl FnOnce(&mut Archive, &Replica) -> T) -> Outcome<T> {
+    fn step<T>(&self, act: impl FnOnce(&mut ArchiveCoordinator, &Replica) -> T) -> Outcome<T> {
         self.node.with(|Driver { health, replica, .. }| {
             if self.location.is_none() || health.archive.location() != self.location {
                 return Err("the settings have changed".to_owned());
@@ -86,7 +86,7 @@ impl Attempt {
     fn end(&self, outcome: Outcome<()>) {
         // If the backup location has changed, the outcome is irrelevant, so ignore the error from
         // `step`.
-        drop(self.step(|Archive { state, counts, .. }, replica| {
+        drop(self.step(|ArchiveCoordinator { state, counts, .. }, replica| {
             let consecutive = state.failed.take().map_or(1, |it| it.consecutive.saturating_add(1));
             if let Err(why) = outcome {
                 tracing::warn!("can't add to the archive: {why}");
@@ -237,7 +237,7 @@ impl Attempt {
         result.await.map_err(|_| STOPPED)?
     }
 
-    async fn store(&self, after: Index, mark: CutPoint) -> Outcome<()> {
+    async fn store(&self, after: Index, mark: FileBoundary) -> Outcome<()> {
         let end = RecoveryPoint { index: mark.index.0, at_ms: mark.timestamp_ms };
         let run = EntryRange { cluster: self.cluster(), first: after.next().0, end };
         let token = self.node.with(|it| it.local.env.rng.next_u64());
@@ -273,10 +273,10 @@ impl Attempt {
     async fn pack(
         &self,
         mut after: Index,
-        end: CutPoint,
+        end: FileBoundary,
         pieces: &mpsc::Sender<Result<Bytes, Error>>,
     ) -> Outcome<u64> {
-        let CutPoint { index, digest, timestamp_ms, .. } = end;
+        let FileBoundary { index, digest, timestamp_ms, .. } = end;
         let cluster = self.node.with(|it| it.local.identity.cluster);
         let term = self.step(|_, replica| replica.group()?.term_at(index))?;
         let term = term.ok_or_else(|| unreadable("the required entries have been truncated"))?;

@@ -12,7 +12,7 @@ use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest,
 use crate::clients::watchers::table::{PollResult, StreamId};
 use crate::driver::Driver;
 
-pub(crate) struct NodeStream {
+pub(crate) struct NodeWatchStream {
     driver: Rc<RefCell<Driver>>,
     id: StreamId,
     permissions: WatchPermissions,
@@ -21,7 +21,7 @@ pub(crate) struct NodeStream {
     end: Option<Error>,
 }
 
-impl NodeStream {
+impl NodeWatchStream {
     pub(crate) fn open(
         driver: &Rc<RefCell<Driver>>,
         acl_version: AclVersion,
@@ -54,7 +54,7 @@ impl NodeStream {
     }
 }
 
-impl WatchStream for NodeStream {
+impl WatchStream for NodeWatchStream {
     fn create(
         &mut self,
         id: Option<WatchId>,
@@ -104,7 +104,7 @@ impl WatchStream for NodeStream {
     }
 }
 
-impl Drop for NodeStream {
+impl Drop for NodeWatchStream {
     fn drop(&mut self) {
         // The driver can only be borrowed already if this drop runs during a panic.
         if let Ok(mut driver) = self.driver.try_borrow_mut() {

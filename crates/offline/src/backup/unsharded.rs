@@ -7,7 +7,7 @@ use quorate_api::shards::{ShardId, ShardMap};
 use quorate_consensus::{Index, MembershipConfig, SnapshotMetadata};
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{
-    Export, Merge, OmittedData, Restore, RestoreError as Stream, StreamPart,
+    Export, OmittedData, Restore, RestoreError as Stream, SnapshotMerger, StreamPart,
 };
 use quorate_node::Config;
 use quorate_node::directory::{ENGINE_DIR, StateMachine};
@@ -67,12 +67,12 @@ pub(super) async fn write(
     Ok(MergeResult { verified, index, omissions })
 }
 
-/// Passes the parts of a backup to a [`Merge`].
+/// Passes the parts of a backup to a [`SnapshotMerger`].
 struct Merger<'a> {
     groups: &'a GroupParams<'a>,
     config: &'a Config,
     /// `None` until the root group's system records have been read.
-    merge: Option<Merge>,
+    merge: Option<SnapshotMerger>,
     quotas: Vec<(String, u64)>,
 }
 
@@ -94,12 +94,12 @@ impl Merger<'_> {
         Ok(())
     }
 
-    fn merge(&mut self) -> &mut Merge {
+    fn merge(&mut self) -> &mut SnapshotMerger {
         self.merge.as_mut().expect(ROOT_FIRST)
     }
 
     /// Makes the system records of `root` those of the new cluster, in the new node's engine.
-    fn begin(&mut self, mut root: StateMachine) -> Result<Merge, Stream> {
+    fn begin(&mut self, mut root: StateMachine) -> Result<SnapshotMerger, Stream> {
         if let Some(layout) = root.catalog().layout() {
             for (namespace, bytes) in &layout.quotas {
                 self.quotas.push((layout.map.namespaces().describe(*namespace), *bytes));
@@ -117,7 +117,7 @@ impl Merger<'_> {
             has_more = export.next(PIECE_BYTES, &mut piece)?;
             restore.feed(&piece)?;
         }
-        Ok(Merge::begin(restore.finish()?, first.index + 1)?)
+        Ok(SnapshotMerger::begin(restore.finish()?, first.index + 1)?)
     }
 
     /// Ends the merge, and removes the shard layout from the state.

@@ -27,7 +27,7 @@ mod major {
 }
 
 /// The header of a CBOR data item.
-struct Head {
+struct ItemHeader {
     major: u8,
     /// The lower five bits, which select the width of `argument`.
     minor: u8,
@@ -53,7 +53,7 @@ impl<'a> Converter<'a> {
         self.rest.split_off(..count).ok_or(DAMAGED)
     }
 
-    fn head(&mut self) -> Result<Head, Cause> {
+    fn head(&mut self) -> Result<ItemHeader, Cause> {
         let first = *self.rest.split_off_first().ok_or(DAMAGED)?;
         let minor = first & 0x1f;
         let argument = match minor {
@@ -61,7 +61,7 @@ impl<'a> Converter<'a> {
             24..28 => unsigned(self.take(1 << (minor - 24))?.iter().copied()),
             _ => return Err(DAMAGED),
         };
-        Ok(Head { major: first >> 5, minor, argument })
+        Ok(ItemHeader { major: first >> 5, minor, argument })
     }
 
     /// Reads a string of bytes or text, whose type must be `major`.
@@ -85,7 +85,7 @@ impl<'a> Converter<'a> {
             let what = format!("a document that is nested more than {DEPTH_MAX} levels deep");
             return Err(Cause::Unsupported(what));
         }
-        let Head { major, minor, argument } = self.head()?;
+        let ItemHeader { major, minor, argument } = self.head()?;
         match (major, minor) {
             (major::UNSIGNED, _) => self.put_number(Number::Integer(argument.into())),
             (major::NEGATIVE, _) => self.put_number(Number::Integer(-1 - i128::from(argument))),

@@ -14,18 +14,18 @@
 use std::io::BufRead;
 
 use super::input::Input;
-use super::pack::{Encoding, Pack, parse};
+use super::pack::{Encoding, PackedReader, parse};
 use crate::error::Cause;
 use crate::format::{form, known};
-use crate::piece::{Field, Kind, Piece, PieceSize};
+use crate::piece::{Field, Kind, PieceSize, ValuePiece};
 
 /// A collection that is being read.
 #[derive(Debug)]
-pub(super) struct Collection {
+pub(super) struct CollectionReader {
     form: u8,
     /// The number of elements or packed nodes that have not been read yet.
     left: u64,
-    pack: Option<Pack>,
+    pack: Option<PackedReader>,
     /// The earliest deadline of a field.
     earliest_ms: u64,
     has_elements: bool,
@@ -63,7 +63,7 @@ pub(super) fn layout(form: u8) -> Option<(Kind, Option<Encoding>)> {
     })
 }
 
-impl Collection {
+impl CollectionReader {
     /// Reads what comes before the elements.
     pub(super) fn begin(form: u8, input: &mut Input<impl BufRead>) -> Result<Self, Cause> {
         let has_earliest =
@@ -78,7 +78,7 @@ impl Collection {
     pub(super) fn next_piece(
         &mut self,
         input: &mut Input<impl BufRead>,
-    ) -> Result<Option<Piece>, Cause> {
+    ) -> Result<Option<ValuePiece>, Cause> {
         let (kind, encoding) = layout(self.form).ok_or(Cause::UnknownType(self.form))?;
         let (mut elements, mut fill) = (Vec::new(), PieceSize::default());
         while !fill.is_full()
@@ -100,10 +100,10 @@ impl Collection {
         let field = |Element { name, value, deadline_ms, .. }| Field { name, value, deadline_ms };
         let all = elements.into_iter();
         Ok(Some(match kind {
-            Kind::Hash => Piece::Hash(all.map(field).collect()),
-            Kind::Zset => Piece::Zset(all.map(|it| (it.name, it.score)).collect()),
-            Kind::Set => Piece::Set(all.map(|it| it.name).collect()),
-            _ => Piece::List(all.map(|it| it.name).collect()),
+            Kind::Hash => ValuePiece::Hash(all.map(field).collect()),
+            Kind::Zset => ValuePiece::Zset(all.map(|it| (it.name, it.score)).collect()),
+            Kind::Set => ValuePiece::Set(all.map(|it| it.name).collect()),
+            _ => ValuePiece::List(all.map(|it| it.name).collect()),
         }))
     }
 
@@ -126,7 +126,7 @@ impl Collection {
             let container = if self.form == form::QUICKLIST_2 { input.number()? } else { 2 };
             match (encoding, container) {
                 (None, _) | (_, 1) => return self.plain_element(input).map(Some),
-                (Some(encoding), 2) => match Pack::new(encoding, input.pack()?) {
+                (Some(encoding), 2) => match PackedReader::new(encoding, input.pack()?) {
                     Ok(pack) => self.pack = Some(pack),
                     Err(cause) => input.spoil(cause),
                 },
@@ -163,7 +163,7 @@ pub(super) fn deadline(ms: u64) -> u64 {
     ms.cast_signed().max(1).cast_unsigned()
 }
 
-fn packed_element(form: u8, kind: Kind, pack: &mut Pack) -> Result<Element, Cause> {
+fn packed_element(form: u8, kind: Kind, pack: &mut PackedReader) -> Result<Element, Cause> {
     let mut element = Element { name: pack.text()?, ..Element::default() };
     match kind {
         Kind::Zset => element.score = parse(&pack.text()?).unwrap_or(f64::NAN),

@@ -7,11 +7,11 @@
 //! The version and the checksum are little-endian.
 
 use super::input::Input;
-use super::value::{self, Value};
+use super::value::{self, ValueReader};
 use crate::crc;
 use crate::error::{Cause, Error};
 use crate::format::{Version, opcode};
-use crate::piece::{Kind, Piece};
+use crate::piece::{Kind, ValuePiece};
 
 /// The first version in which a checksum of 0 means that none was calculated. Redis 8.10 replicates
 /// HIMPORT SET as a RESTORE with such a payload.
@@ -19,10 +19,10 @@ const VERSION_OF_OPTIONAL_CHECKSUMS: u16 = 15;
 
 /// Reads the value of a payload.
 #[derive(Debug)]
-pub struct Dump<'a> {
+pub struct DumpReader<'a> {
     input: Input<&'a [u8]>,
     kind: Kind,
-    value: Value,
+    value: ValueReader,
 }
 
 /// Verifies the checksum of a payload, and returns its content and version.
@@ -38,7 +38,7 @@ pub(crate) fn unframed(payload: &[u8]) -> Result<(&[u8], Version), Error> {
     parts.ok_or(Error::at(payload.len() as u64, Cause::Checksum))
 }
 
-impl<'a> Dump<'a> {
+impl<'a> DumpReader<'a> {
     /// Checks the checksum, and reads the type.
     ///
     /// # Errors
@@ -47,8 +47,9 @@ impl<'a> Dump<'a> {
         Self::within(payload, usize::MAX)
     }
 
-    /// Like [`Dump::new`], but limits the total decompressed size of all strings. Counting pieces
-    /// would not bound the work, because deleted entries and empty listpacks produce no pieces.
+    /// Like [`DumpReader::new`], but limits the total decompressed size of all strings. Counting
+    /// pieces would not bound the work, because deleted entries and empty listpacks produce no
+    /// pieces.
     ///
     /// # Errors
     /// The payload is damaged, exceeds the limit, or contains a value that Quorate can't store.
@@ -62,7 +63,8 @@ impl<'a> Dump<'a> {
             Ok(form) => Err(Cause::UnknownType(form)),
             Err(cause) => Err(cause),
         };
-        let (kind, value) = Value::begin(form.map_err(|cause| Error::at(0, cause))?, &mut input)?;
+        let (kind, value) =
+            ValueReader::begin(form.map_err(|cause| Error::at(0, cause))?, &mut input)?;
         Ok(Self { input, kind, value })
     }
 
@@ -76,7 +78,7 @@ impl<'a> Dump<'a> {
     ///
     /// # Errors
     /// The value is damaged, or exceeds a limit.
-    pub fn next_piece(&mut self) -> Result<Option<Piece>, Error> {
+    pub fn next_piece(&mut self) -> Result<Option<ValuePiece>, Error> {
         match self.value.next_piece(&mut self.input)? {
             None if !self.input.inner.is_empty() => Err(Error::at(
                 self.input.offset,

@@ -8,11 +8,11 @@ use std::io::BufRead;
 
 use super::collection::deadline;
 use super::input::Input;
-use super::value::{self, Value};
+use super::value::{self, ValueReader};
 use super::{foreign, template};
 use crate::error::{Cause, Error};
 use crate::format::{BROKEN_OFF, Version, opcode};
-use crate::piece::{Key, Piece};
+use crate::piece::{KeyMeta, ValuePiece};
 
 /// The first version whose files end with a checksum.
 const VERSION_OF_CHECKSUMS: u16 = 5;
@@ -21,7 +21,7 @@ const VERSION_OF_CHECKSUMS: u16 = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     /// A key. Call [`Reader::next_piece`] to read its value.
-    Key(Key),
+    Key(KeyMeta),
     /// The code of a function library.
     Library(Vec<u8>),
     /// An auxiliary metadata field, such as `repl-offset`.
@@ -56,7 +56,7 @@ pub struct Reader<R> {
     deadline_ms: Option<u64>,
     /// The name of the most recently read key.
     key: Vec<u8>,
-    value: Value,
+    value: ValueReader,
     state: State,
 }
 
@@ -84,7 +84,7 @@ impl<R: BufRead> Reader<R> {
         input.crc = Some(0);
         let header = input.array::<9>().map_err(|cause| Error::at(input.offset, cause))?;
         let version = Version::of_header(&header).ok_or(Error::at(0, Cause::NotRdb))?;
-        let (key, value, state) = (Vec::new(), Value::End, State::Reading);
+        let (key, value, state) = (Vec::new(), ValueReader::End, State::Reading);
         Ok(Self { input, version, db: 0, deadline_ms: None, key, value, state })
     }
 
@@ -131,7 +131,7 @@ impl<R: BufRead> Reader<R> {
     ///
     /// # Errors
     /// The value can't be read. See [`Error::is_passable`].
-    pub fn next_piece(&mut self) -> Result<Option<Piece>, Error> {
+    pub fn next_piece(&mut self) -> Result<Option<ValuePiece>, Error> {
         if self.state == State::Failed {
             return Err(self.failed(Cause::Damaged("nothing can be read after an earlier error")));
         }
@@ -150,7 +150,7 @@ impl<R: BufRead> Reader<R> {
         Error { key: Some((self.db, self.key.clone())), ..error }
     }
 
-    fn key(&mut self, form: u8) -> Result<Key, Error> {
+    fn key(&mut self, form: u8) -> Result<KeyMeta, Error> {
         let (name, deadline_ms) = (self.input.key(), self.deadline_ms.take());
         let is_known = value::is_known(form, self.version);
         let name = match name {
@@ -162,9 +162,10 @@ impl<R: BufRead> Reader<R> {
         if !is_known {
             return Err(self.of_key(Error::at(self.offset(), Cause::UnknownType(form))));
         }
-        let (kind, value) = Value::begin(form, &mut self.input).map_err(|it| self.of_key(it))?;
+        let (kind, value) =
+            ValueReader::begin(form, &mut self.input).map_err(|it| self.of_key(it))?;
         self.value = value;
-        Ok(Key { db: self.db, name, deadline_ms, kind })
+        Ok(KeyMeta { db: self.db, name, deadline_ms, kind })
     }
 
     fn opcode(&mut self) -> Result<ReadOutcome, Cause> {

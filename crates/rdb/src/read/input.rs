@@ -12,7 +12,7 @@ use super::template::Templates;
 use crate::crc;
 use crate::error::Cause;
 use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS};
-use crate::piece::Quoted;
+use crate::piece::QuotedName;
 
 /// The size limit of a listpack, which is read whole. It allows one maximum-size element and many
 /// small ones.
@@ -160,7 +160,7 @@ impl<R: BufRead> Input<R> {
             StringHeader::Number(number) => Ok(number.to_string().into_bytes()),
             StringHeader::Plain(length) if length <= bytes_max as u64 => self.bytes(length),
             StringHeader::Plain(length) => {
-                let shown = length.min(Quoted::BYTES_MAX as u64 + 1);
+                let shown = length.min(QuotedName::BYTES_MAX as u64 + 1);
                 let front = self.bytes(shown)?;
                 self.skip(length - shown)?;
                 self.spoil(too_long(length));

@@ -23,7 +23,7 @@ pub(super) enum Encoding {
 /// A listpack, ziplist or intset. It is decoded one element at a time, because separate strings for
 /// all elements would need many times its size.
 #[derive(Clone, Debug)]
-pub(super) struct Pack {
+pub(super) struct PackedReader {
     encoding: Encoding,
     bytes: Vec<u8>,
     /// Where the next element begins, and where the last one ends.
@@ -31,7 +31,7 @@ pub(super) struct Pack {
     end: usize,
 }
 
-impl Pack {
+impl PackedReader {
     pub(super) fn new(encoding: Encoding, bytes: Vec<u8>) -> Result<Self, Cause> {
         let number =
             |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?) as usize);

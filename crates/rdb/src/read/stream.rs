@@ -14,32 +14,32 @@ mod node;
 
 use std::io::BufRead;
 
-use self::group::Groups;
-use self::node::Node;
+use self::group::GroupsReader;
+use self::node::NodeReader;
 use super::input::Input;
 use crate::error::Cause;
 use crate::format::form;
-use crate::piece::{Entry, Id, Piece, PieceSize, StreamMeta};
+use crate::piece::{Entry, Id, PieceSize, StreamMeta, ValuePiece};
 
 /// A stream that is being read. Each newer `form` has a higher number, and includes all fields of
 /// the older ones.
 #[derive(Debug)]
-pub(super) struct Stream {
+pub(super) struct StreamReader {
     form: u8,
-    part: Part,
+    part: Section,
 }
 
 #[derive(Debug)]
-enum Part {
-    Entries(Entries),
-    Groups(Groups),
+enum Section {
+    Entries(EntriesReader),
+    Groups(GroupsReader),
     End,
 }
 
 #[derive(Debug, Default)]
-struct Entries {
+struct EntriesReader {
     nodes_left: u64,
-    node: Option<Node>,
+    node: Option<NodeReader>,
     /// The number of entries read so far, and the IDs of the first and the last.
     count: u64,
     first: Option<Id>,
@@ -50,40 +50,45 @@ fn id(input: &mut Input<impl BufRead>) -> Result<Id, Cause> {
     Ok(Id { ms: input.number()?, seq: input.number()? })
 }
 
-impl Stream {
+impl StreamReader {
     pub(super) fn begin(form: u8, input: &mut Input<impl BufRead>) -> Result<Self, Cause> {
-        let entries = Entries { nodes_left: input.number()?, ..Entries::default() };
-        Ok(Self { form, part: Part::Entries(entries) })
+        let entries = EntriesReader { nodes_left: input.number()?, ..EntriesReader::default() };
+        Ok(Self { form, part: Section::Entries(entries) })
     }
 
     pub(super) fn next_piece(
         &mut self,
         input: &mut Input<impl BufRead>,
-    ) -> Result<Option<Piece>, Cause> {
+    ) -> Result<Option<ValuePiece>, Cause> {
         match &mut self.part {
-            Part::Entries(entries) => {
+            Section::Entries(entries) => {
                 if let Some(piece) = entries.next_piece(input)? {
                     return Ok(Some(piece));
                 }
                 let counters = entries.counters(self.form, input)?;
-                self.part = Part::Groups(Groups::begin(self.form, counters, entries.first, input)?);
-                Ok(Some(Piece::Counters(counters)))
+                self.part = Section::Groups(GroupsReader::begin(
+                    self.form,
+                    counters,
+                    entries.first,
+                    input,
+                )?);
+                Ok(Some(ValuePiece::Counters(counters)))
             }
-            Part::Groups(groups) => {
+            Section::Groups(groups) => {
                 if let Some(group) = groups.next_piece(input)? {
-                    return Ok(Some(Piece::Group(group)));
+                    return Ok(Some(ValuePiece::Group(group)));
                 }
-                self.part = Part::End;
+                self.part = Section::End;
                 let requests = if self.form >= form::STREAM_4 { producers(input)? } else { 0 };
-                Ok((requests > 0).then_some(Piece::Producers(requests)))
+                Ok((requests > 0).then_some(ValuePiece::Producers(requests)))
             }
-            Part::End => Ok(None),
+            Section::End => Ok(None),
         }
     }
 }
 
-impl Entries {
-    fn next_piece(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
+impl EntriesReader {
+    fn next_piece(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<ValuePiece>, Cause> {
         let (mut entries, mut fill) = (Vec::new(), PieceSize::default());
         while !fill.is_full()
             && let Some(entry) = self.next_entry(input)?
@@ -98,12 +103,12 @@ impl Entries {
             fill.add(entry.fields.iter().map(|field| 8 + field.len()).sum());
             entries.push(entry);
         }
-        Ok((!entries.is_empty()).then_some(Piece::Entries(entries)))
+        Ok((!entries.is_empty()).then_some(ValuePiece::Entries(entries)))
     }
 
     fn next_entry(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Entry>, Cause> {
         loop {
-            match self.node.as_mut().filter(|_| input.flaw.is_none()).map(Node::next_entry) {
+            match self.node.as_mut().filter(|_| input.flaw.is_none()).map(NodeReader::next_entry) {
                 Some(Ok(Some(entry))) => return Ok(Some(entry)),
                 Some(Err(cause)) => input.spoil(cause),
                 Some(Ok(None)) | None => {}
@@ -111,7 +116,7 @@ impl Entries {
             self.node = None;
             let Some(left) = self.nodes_left.checked_sub(1) else { return Ok(None) };
             self.nodes_left = left;
-            match Node::new(&input.text()?, input.pack()?) {
+            match NodeReader::new(&input.text()?, input.pack()?) {
                 Ok(node) => self.node = Some(node),
                 Err(cause) => input.spoil(cause),
             }

@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 
 use super::input::{Input, PACK_BYTES_MAX};
-use super::pack::{Encoding, Pack};
+use super::pack::{Encoding, PackedReader};
 use crate::error::Cause;
 use crate::format::form;
-use crate::piece::{Field, Piece, PieceSize};
+use crate::piece::{Field, PieceSize, ValuePiece};
 use crate::write::listpack::Listpack;
 
 /// The memory limit for all templates of a file, and the overhead of each template.
@@ -30,12 +30,12 @@ const MISMATCH: Cause = Cause::Damaged("the values of a hash do not match its te
 /// The field names of each template that a file has defined so far, by ID.
 #[derive(Debug, Default)]
 pub(super) struct Templates {
-    names: BTreeMap<u64, Pack>,
+    names: BTreeMap<u64, PackedReader>,
     bytes: usize,
 }
 
 impl Templates {
-    fn get(&self, id: u64) -> Result<Pack, Cause> {
+    fn get(&self, id: u64) -> Result<PackedReader, Cause> {
         self.names.get(&id).cloned().ok_or(Cause::Damaged("a hash has an undefined template"))
     }
 }
@@ -60,7 +60,7 @@ pub(super) fn define(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
 }
 
 /// Reads a count and that many names. Also returns the memory that the names take at most.
-fn plain_names(input: &mut Input<impl BufRead>) -> Result<(Pack, usize), Cause> {
+fn plain_names(input: &mut Input<impl BufRead>) -> Result<(PackedReader, usize), Cause> {
     let (mut names, mut bytes) = (Listpack::default(), 0);
     for _ in 0..input.number()? {
         let name = input.text()?;
@@ -71,21 +71,21 @@ fn plain_names(input: &mut Input<impl BufRead>) -> Result<(Pack, usize), Cause> 
         }
         names.text(&name);
     }
-    Ok((Pack::new(Encoding::Listpack, names.finish())?, bytes))
+    Ok((PackedReader::new(Encoding::Listpack, names.finish())?, bytes))
 }
 
 /// Reads the names that a dump contains in place of a template's ID.
-fn inline_names(input: &mut Input<impl BufRead>) -> Result<Pack, Cause> {
+fn inline_names(input: &mut Input<impl BufRead>) -> Result<PackedReader, Cause> {
     match input.number()? {
-        0 => Pack::new(Encoding::Listpack, input.pack()?),
+        0 => PackedReader::new(Encoding::Listpack, input.pack()?),
         1 => plain_names(input).map(|(names, _)| names),
         _ => Err(Cause::Damaged("the field names of a hash have an unknown encoding")),
     }
 }
 
 /// Returns the template ID with which a listpack begins, and the values after that ID.
-fn packed_values(bytes: Vec<u8>) -> Result<(u64, Pack), Cause> {
-    let mut values = Pack::new(Encoding::Listpack, bytes)?;
+fn packed_values(bytes: Vec<u8>) -> Result<(u64, PackedReader), Cause> {
+    let mut values = PackedReader::new(Encoding::Listpack, bytes)?;
     Ok((values.number()?.cast_unsigned(), values))
 }
 
@@ -93,9 +93,9 @@ fn packed_values(bytes: Vec<u8>) -> Result<(u64, Pack), Cause> {
 #[derive(Debug)]
 pub(super) struct CompactHash {
     /// The names of the fields that are not read yet.
-    names: Pack,
+    names: PackedReader,
     /// The values of the unread fields, or `None` if the values follow in the input.
-    values: Option<Pack>,
+    values: Option<PackedReader>,
 }
 
 impl CompactHash {
@@ -130,11 +130,11 @@ impl CompactHash {
     pub(super) fn next_piece(
         &mut self,
         input: &mut Input<impl BufRead>,
-    ) -> Result<Option<Piece>, Cause> {
+    ) -> Result<Option<ValuePiece>, Cause> {
         let (mut fields, mut fill) = (Vec::new(), PieceSize::default());
         while !fill.is_full() && !self.names.is_empty() {
             let name = self.names.text()?;
-            let value = match self.values.as_mut().map(Pack::text) {
+            let value = match self.values.as_mut().map(PackedReader::text) {
                 None => input.text()?,
                 Some(Ok(value)) => value,
                 Some(Err(_)) => {
@@ -148,6 +148,6 @@ impl CompactHash {
         if self.names.is_empty() && self.values.as_ref().is_some_and(|values| !values.is_empty()) {
             input.spoil(MISMATCH);
         }
-        Ok((!fields.is_empty()).then_some(Piece::Hash(fields)))
+        Ok((!fields.is_empty()).then_some(ValuePiece::Hash(fields)))
     }
 }

@@ -3,27 +3,27 @@
 
 use std::io::BufRead;
 
-use super::collection::{self, Collection};
+use super::collection::{self, CollectionReader};
 use super::foreign;
 use super::input::Input;
-use super::stream::Stream;
+use super::stream::StreamReader;
 use super::template::CompactHash;
 use crate::document;
 use crate::error::{Cause, Error};
 use crate::format::{Version, form, module};
-use crate::piece::{Kind, Piece};
+use crate::piece::{Kind, ValuePiece};
 
 /// Parses the string in which a document is stored.
-type DocumentParser = fn(&[u8]) -> Result<Piece, Cause>;
+type DocumentParser = fn(&[u8]) -> Result<ValuePiece, Cause>;
 
 /// The state of the decoder for the unread part of a value.
 #[derive(Debug)]
-pub(super) enum Value {
+pub(super) enum ValueReader {
     String,
     Json(DocumentParser),
-    Collection(Collection),
+    Collection(CollectionReader),
     CompactHash(CompactHash),
-    Stream(Box<Stream>),
+    Stream(Box<StreamReader>),
     End,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn is_known(form: u8, version: Version) -> bool {
     }
 }
 
-impl Value {
+impl ValueReader {
     /// Starts reading a value of a known `form`. After a recoverable error, the value is skipped.
     pub(super) fn begin(form: u8, input: &mut Input<impl BufRead>) -> Result<(Kind, Self), Error> {
         let begun = Self::head(form, input).map_err(|cause| Error::at(input.offset, cause))?;
@@ -55,7 +55,10 @@ impl Value {
         let foreign = match form {
             form::STRING => return Ok(Some((Kind::String, Self::String))),
             form::STREAM | form::STREAM_2 | form::STREAM_3 | form::STREAM_4 | form::STREAM_5 => {
-                return Ok(Some((Kind::Stream, Self::Stream(Stream::begin(form, input)?.into()))));
+                return Ok(Some((
+                    Kind::Stream,
+                    Self::Stream(StreamReader::begin(form, input)?.into()),
+                )));
             }
             form::MODULE => match input.number()? {
                 module::JSON_TEXT => return Ok(Some((Kind::Json, Self::Json(document::parse)))),
@@ -77,7 +80,7 @@ impl Value {
             }
             _ => {
                 let (kind, _) = collection::layout(form).ok_or(Cause::UnknownType(form))?;
-                return Ok(Some((kind, Self::Collection(Collection::begin(form, input)?))));
+                return Ok(Some((kind, Self::Collection(CollectionReader::begin(form, input)?))));
             }
         };
         input.spoil(Cause::Unsupported(foreign));
@@ -89,21 +92,21 @@ impl Value {
     pub(super) fn next_piece(
         &mut self,
         input: &mut Input<impl BufRead>,
-    ) -> Result<Option<Piece>, Error> {
+    ) -> Result<Option<ValuePiece>, Error> {
         let piece = self.step(input).map_err(|cause| Error::at(input.offset, cause))?;
         if input.flaw.is_some() { Err(self.pass_over(input)) } else { Ok(piece) }
     }
 
-    fn step(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
+    fn step(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<ValuePiece>, Cause> {
         let piece = match self {
-            Self::String => input.text().map(|text| Some(Piece::String(text))),
+            Self::String => input.text().map(|text| Some(ValuePiece::String(text))),
             Self::Json(parse) => read_document(input, *parse),
             Self::CompactHash(hash) => hash.next_piece(input),
             Self::Collection(collection) => collection.next_piece(input),
             Self::Stream(stream) => stream.next_piece(input),
             Self::End => Ok(None),
         };
-        if matches!(piece, Ok(None | Some(Piece::String(_) | Piece::Json(_))) | Err(_)) {
+        if matches!(piece, Ok(None | Some(ValuePiece::String(_) | ValuePiece::Json(_))) | Err(_)) {
             *self = Self::End;
         }
         piece
@@ -140,7 +143,7 @@ fn skip_module(id: u64, input: &mut Input<impl BufRead>) -> Result<String, Cause
 fn read_document(
     input: &mut Input<impl BufRead>,
     parse: DocumentParser,
-) -> Result<Option<Piece>, Cause> {
+) -> Result<Option<ValuePiece>, Cause> {
     let damaged = Cause::Damaged("a JSON document does not consist of one string");
     if input.number()? != module::STRING {
         return Err(damaged);

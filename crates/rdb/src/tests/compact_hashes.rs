@@ -6,7 +6,7 @@ use super::hash;
 use crate::format::{form, opcode};
 use crate::write::listpack::Listpack;
 use crate::write::{framed, put_number, put_string};
-use crate::{Cause, Dump, Error, Piece};
+use crate::{Cause, DumpReader, Error, ValuePiece};
 
 fn strings(words: &[&str]) -> Vec<u8> {
     let mut out = Vec::new();
@@ -41,8 +41,8 @@ fn file(items: &[Vec<u8>]) -> Vec<u8> {
     [&b"REDIS0015"[..], &items.concat(), b"\xff\0\0\0\0\0\0\0\0"].concat()
 }
 
-fn read_dump(payload: &[u8]) -> Result<Vec<Piece>, Error> {
-    let mut dump = Dump::new(payload)?;
+fn read_dump(payload: &[u8]) -> Result<Vec<ValuePiece>, Error> {
+    let mut dump = DumpReader::new(payload)?;
     std::iter::from_fn(|| dump.next_piece().transpose()).collect()
 }
 

@@ -6,7 +6,7 @@ use super::{field, hash, id, stream, words, zset};
 use crate::format::form;
 use crate::write::listpack::Listpack;
 use crate::write::{framed, put_number, put_string};
-use crate::{Cause, CommandBuilder, Dump, Entry, Error, Piece, dump, libraries};
+use crate::{Cause, CommandBuilder, DumpReader, Entry, Error, ValuePiece, dump, libraries};
 
 /// The replies of redis-server 7.0.15 to DUMP.
 const OF_REDIS: &[(&[u8], &[u8])] = &[
@@ -23,19 +23,19 @@ const OF_REDIS: &[(&[u8], &[u8])] = &[
         (b"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", b"\x00\xc3\x0cA\x90\x01aa\xe0\xff\x00\xe0{\x00\x01aa\x0a\x00\xa1\x91D\xf5\xf5\x9c%]"),
     ];
 
-fn read(payload: &[u8]) -> Result<Vec<Piece>, Error> {
-    let mut dump = Dump::new(payload)?;
+fn read(payload: &[u8]) -> Result<Vec<ValuePiece>, Error> {
+    let mut dump = DumpReader::new(payload)?;
     std::iter::from_fn(|| dump.next_piece().transpose()).collect()
 }
 
-fn read_content(content: &[u8]) -> Result<Vec<Piece>, Error> {
+fn read_content(content: &[u8]) -> Result<Vec<ValuePiece>, Error> {
     read(&framed(content.to_vec(), 10))
 }
 
 #[test]
 fn strings_that_redis_dumps_are_understood_and_refused_if_cut_or_changed() {
     for (value, payload) in OF_REDIS {
-        assert_eq!(read(payload).unwrap(), [Piece::String(value.to_vec())]);
+        assert_eq!(read(payload).unwrap(), [ValuePiece::String(value.to_vec())]);
         for at in 0..payload.len() {
             let mut changed = payload.to_vec();
             changed[at] ^= 1;
@@ -48,7 +48,7 @@ fn strings_that_redis_dumps_are_understood_and_refused_if_cut_or_changed() {
 #[test]
 fn strings_of_every_length_round_trip() {
     for length in [0, 1, 63, 64, 16_383, 16_384, 70_000] {
-        let value = [Piece::String((0..length).map(|at: u32| at.to_le_bytes()[0]).collect())];
+        let value = [ValuePiece::String((0..length).map(|at: u32| at.to_le_bytes()[0]).collect())];
         assert_eq!(read(&dump(&value)).unwrap(), value);
     }
 }
@@ -65,7 +65,7 @@ fn collections_that_redis_dumps_are_understood() {
         ("x24", "8000000"),
     ];
     let long = "v".repeat(70);
-    let dumps: [(&[u8], Piece); 5] = [
+    let dumps: [(&[u8], ValuePiece); 5] = [
             (b"\x10@JJ\x00\x00\x00\x0e\x00\x81a\x02\x01\x01\x82bb\x03\x84text\x05\x83neg\x04\xdf\xfb\x02\x83mid\x04\xd4H\x02\x83big\x04\xf2@\xe2\x01\x04\x84huge\x05\xf4\x14\x1a\x99\xbe\x1c\x00\x00\x00\x09\x83x24\x04\xf2\x00\x12z\x04\xff\x0a\x003\xd3}\x8d\x8a\xdb\x06O", hash(&numbers)),
             (b"\x04\x01\x01k\xc3\x09@F\x01vv\xe09\x00\x01vv\x0a\x00\xc9\xf3\xf5\xa3~\xf9}j", hash(&[("k", &long)])),
             (b"\x04\x02\x01b\x03two\x01a\xc0\x01\x0a\x001Y\x92\x09Q\xbc\xccN", hash(&[("b", "two"), ("a", "1")])),
@@ -121,20 +121,20 @@ fn the_decompression_limit_also_counts_empty_listpacks() {
     // A list of empty listpacks, each compressed, and then one element.
     let node = b"\x02\xc3\x08\x07\x06\x07\0\0\0\0\0\xff";
     let payload = framed([&b"\x12\x0b"[..], &node.repeat(10), b"\x01\x01x"].concat(), 10);
-    let mut dump = Dump::within(&payload, 70).unwrap();
-    assert_eq!(dump.next_piece().unwrap(), Some(Piece::List(words(&["x"]))));
-    let error = Dump::within(&payload, 69).unwrap().next_piece().unwrap_err();
+    let mut dump = DumpReader::within(&payload, 70).unwrap();
+    assert_eq!(dump.next_piece().unwrap(), Some(ValuePiece::List(words(&["x"]))));
+    let error = DumpReader::within(&payload, 69).unwrap().next_piece().unwrap_err();
     assert!(matches!(error.cause, Cause::UnpacksBeyond(69)), "{error}");
 }
 
 #[test]
 fn field_expiry_times_round_trip_and_the_valkey_encoding_is_read() {
     let fields = [field("a", "1", Some(1_700)), field("b", "2", None), field("c", "", Some(1))];
-    let pieces = [Piece::Hash(fields.to_vec())];
+    let pieces = [ValuePiece::Hash(fields.to_vec())];
     assert_eq!(read(&dump(&pieces)).unwrap(), pieces);
     let of_valkey = b"\x16\x02\x01a\xc0\x01\x00@\x94R\xa3\x03\x00\x00\x01b\xc0\x02\xff\xff\xff\xff\xff\xff\xff\xffP\x00\xd7\xc8\xef\xadKc+\xce";
     let fields = vec![field("a", "1", Some(4_000_000_000_000)), field("b", "2", None)];
-    assert_eq!(read(of_valkey).unwrap(), [Piece::Hash(fields)]);
+    assert_eq!(read(of_valkey).unwrap(), [ValuePiece::Hash(fields)]);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn padded_and_unpadded_listpack_lengths_are_both_read() {
         assert!(pack[..pack.len() - 3].ends_with(end));
         let mut content = vec![form::SET_LISTPACK];
         put_string(&mut content, &pack);
-        assert_eq!(read_content(&content).unwrap(), [Piece::Set(words(&[&long, "x"]))]);
+        assert_eq!(read_content(&content).unwrap(), [ValuePiece::Set(words(&[&long, "x"]))]);
     }
 }
 
@@ -157,16 +157,16 @@ fn large_values_come_in_pieces_and_are_the_same_when_dumped_again() {
     let names = || (0..5000).map(|n| n.to_string().into_bytes());
     let long = vec![vec![b'x'; 100_000]; 15];
     for (value, count) in [
-        (vec![Piece::List(names().collect())], 5),
-        (vec![Piece::List(long)], 5),
-        (vec![Piece::Zset(names().map(|name| (name, 0.5)).collect())], 5),
+        (vec![ValuePiece::List(names().collect())], 5),
+        (vec![ValuePiece::List(long)], 5),
+        (vec![ValuePiece::Zset(names().map(|name| (name, 0.5)).collect())], 5),
         (stream(5000), 11),
     ] {
         let payload = dump(&value);
         let pieces = read(&payload).unwrap();
         assert_eq!(pieces.len(), count);
         assert!(pieces.iter().all(|piece| piece.elements() <= 1024 && piece.bytes() <= 300_000));
-        let in_words = |pieces: &[Piece]| {
+        let in_words = |pieces: &[ValuePiece]| {
             let mut all = Vec::new();
             crate::words::of(pieces, &mut |word| all.push(word.to_vec()));
             // A consumer is named again in each piece.
@@ -192,25 +192,25 @@ fn a_stream_round_trips_and_a_truncated_stream_is_rejected() {
 
 #[test]
 fn a_stream_that_contradicts_itself_is_refused() {
-    let refusal = |change: fn(&mut [Piece])| {
+    let refusal = |change: fn(&mut [ValuePiece])| {
         let mut pieces = stream(4);
         change(&mut pieces);
         read(&dump(&pieces)).unwrap_err().to_string()
     };
     let swapped = refusal(|pieces| {
-        if let Piece::Entries(all) = &mut pieces[0] {
+        if let ValuePiece::Entries(all) = &mut pieces[0] {
             all.swap(1, 2);
         }
     });
     assert!(swapped.contains("out of order"), "{swapped}");
     let early = refusal(|pieces| {
-        if let Piece::Counters(it) = &mut pieces[1] {
+        if let ValuePiece::Counters(it) = &mut pieces[1] {
             it.last = id(1, 1);
         }
     });
     assert!(early.contains("last ID"), "{early}");
     let twice = refusal(|pieces| {
-        if let Piece::Group(group) = &mut pieces[2] {
+        if let ValuePiece::Group(group) = &mut pieces[2] {
             group.consumers.push(group.consumers[0].clone());
         }
     });
@@ -220,7 +220,7 @@ fn a_stream_that_contradicts_itself_is_refused() {
 #[test]
 fn entries_read_is_derived_for_a_dump_older_than_redis_7() {
     let entries = [5, 6].map(|ms| Entry { id: id(ms, 0), fields: words(&["f", "v"]) });
-    let mut content = dump(&[Piece::Entries(entries.to_vec())]);
+    let mut content = dump(&[ValuePiece::Entries(entries.to_vec())]);
     content.truncate(content.len() - 10);
     content[0] = form::STREAM;
     content.extend([2, 6, 0, 4]);
@@ -230,7 +230,7 @@ fn entries_read_is_derived_for_a_dump_older_than_redis_7() {
         content.extend([0, 0, 0]);
     }
     let read = read_content(&content).unwrap().into_iter().filter_map(|piece| match piece {
-        Piece::Group(group) => Some(group.read),
+        ValuePiece::Group(group) => Some(group.read),
         _ => None,
     });
     assert_eq!(read.collect::<Vec<_>>(), [Some(1), Some(2), Some(0), None]);
@@ -238,7 +238,7 @@ fn entries_read_is_derived_for_a_dump_older_than_redis_7() {
 
 #[test]
 fn the_first_command_replaces_the_key_and_each_has_its_deadline() {
-    let lines = |deadline_ms, pieces: &[Piece]| {
+    let lines = |deadline_ms, pieces: &[ValuePiece]| {
         let mut rebuild = CommandBuilder::new(b"k", deadline_ms);
         let commands = pieces.iter().filter_map(|piece| rebuild.command(piece).unwrap());
         let line = |args: quorate_api::OwnedArgs| {
@@ -246,15 +246,15 @@ fn the_first_command_replaces_the_key_and_each_has_its_deadline() {
         };
         commands.map(|args| String::from_utf8(line(args)).unwrap()).collect::<Vec<_>>()
     };
-    assert_eq!(lines(None, &[Piece::String(b"v".into())]), ["SET k v"]);
-    assert_eq!(lines(Some(9), &[Piece::String(b"v".into())]), ["SET k v PXAT 9"]);
-    let timed = Piece::Hash(vec![field("b", "2", Some(5)), field("c", "3", None)]);
+    assert_eq!(lines(None, &[ValuePiece::String(b"v".into())]), ["SET k v"]);
+    assert_eq!(lines(Some(9), &[ValuePiece::String(b"v".into())]), ["SET k v PXAT 9"]);
+    let timed = ValuePiece::Hash(vec![field("b", "2", Some(5)), field("c", "3", None)]);
     assert_eq!(
-        lines(Some(9), &[hash(&[("a", "1")]), timed, Piece::Producers(1)]),
+        lines(Some(9), &[hash(&[("a", "1")]), timed, ValuePiece::Producers(1)]),
         ["RESTORE-PIECE k 9 REPLACE hash a 1", "RESTORE-PIECE k 9 APPEND hash-times b 2 5 c 3 0"]
     );
     let entry = Entry { id: id(1, 1), fields: vec![vec![0; VALUE_BYTES_MAX / 2]; 2] };
-    let refused = CommandBuilder::new(b"k", None).command(&Piece::Entries(vec![entry]));
+    let refused = CommandBuilder::new(b"k", None).command(&ValuePiece::Entries(vec![entry]));
     assert!(matches!(refused, Err(Cause::TooLong { what: "an element", .. })));
 }
 

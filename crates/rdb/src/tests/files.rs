@@ -7,7 +7,7 @@ use std::io::BufReader;
 use super::{field, hash, id, stream, words, zset};
 use crate::write::put_string;
 use crate::{
-    Cause, Entry, Error, Item, Key, Piece, Reader, StreamMeta, Target, UnsupportedValue,
+    Cause, Entry, Error, Item, KeyMeta, Reader, StreamMeta, Target, UnsupportedValue, ValuePiece,
     ValueSummary, Version, Writer,
 };
 
@@ -17,7 +17,7 @@ pub(super) const VALKEY: &[u8] = include_bytes!("../../testdata/valkey-9.1.rdb")
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Contents {
-    pub(super) keys: BTreeMap<String, (Key, Vec<Piece>)>,
+    pub(super) keys: BTreeMap<String, (KeyMeta, Vec<ValuePiece>)>,
     libraries: Vec<Vec<u8>>,
     pub(super) passed_over: Vec<String>,
 }
@@ -66,13 +66,13 @@ fn every_encoding_of_three_servers_is_read() {
     for file in [REDIS_7, REDIS_8, VALKEY] {
         let Contents { keys, libraries, .. } = read(file).unwrap();
         for (name, piece) in [
-            ("string", Piece::String(b"hello".into())),
-            ("number", Piece::String(b"-70000".into())),
-            ("compressed", Piece::String(long.clone().into())),
-            ("list", Piece::List(words(&["a", "1", "-5000", long]))),
-            ("integers", Piece::Set(words(&["1", "2", "70000"]))),
-            ("small-set", Piece::Set(words(&["a"]))),
-            ("set", Piece::Set(words(&[long]))),
+            ("string", ValuePiece::String(b"hello".into())),
+            ("number", ValuePiece::String(b"-70000".into())),
+            ("compressed", ValuePiece::String(long.clone().into())),
+            ("list", ValuePiece::List(words(&["a", "1", "-5000", long]))),
+            ("integers", ValuePiece::Set(words(&["1", "2", "70000"]))),
+            ("small-set", ValuePiece::Set(words(&["a"]))),
+            ("set", ValuePiece::Set(words(&[long]))),
             ("small-zset", zset(&[("a", 1.0), ("b", 2.5), ("c", f64::INFINITY)])),
             ("zset", zset(&[(long, -0.25)])),
             ("small-hash", hash(&[("a", "1"), ("b", "two")])),
@@ -86,8 +86,8 @@ fn every_encoding_of_three_servers_is_read() {
         assert_eq!(keys["far"].0.db, 9);
         assert!(matches!(&libraries[..], [code] if code.starts_with(b"#!lua name=lib\n")));
         let at = |ms: u64| (file != REDIS_7).then_some(4_000_000_000_000 + ms);
-        assert_eq!(keys["small-ttl"].1, [Piece::Hash(vec![field("a", "1", at(1))])]);
-        let [Piece::Hash(fields)] = &keys["ttl"].1[..] else { panic!("{:?}", keys["ttl"]) };
+        assert_eq!(keys["small-ttl"].1, [ValuePiece::Hash(vec![field("a", "1", at(1))])]);
+        let [ValuePiece::Hash(fields)] = &keys["ttl"].1[..] else { panic!("{:?}", keys["ttl"]) };
         let expected = [field("a", "1", at(9)), field("b", "2", at(2)), field("c", long, None)];
         assert!(fields.len() == 3 && expected.iter().all(|it| fields.contains(it)), "{fields:?}");
     }
@@ -97,7 +97,8 @@ fn every_encoding_of_three_servers_is_read() {
 fn streams_of_three_servers_are_understood_with_their_groups() {
     for file in [REDIS_7, REDIS_8, VALKEY] {
         let pieces = &read(file).unwrap().keys["stream"].1;
-        let [entries, counters, Piece::Group(group), Piece::Group(idle)] = &pieces[..] else {
+        let [entries, counters, ValuePiece::Group(group), ValuePiece::Group(idle)] = &pieces[..]
+        else {
             panic!("{pieces:?}")
         };
         let entry = |id, fields| Entry { id, fields: words(fields) };
@@ -106,9 +107,9 @@ fn streams_of_three_servers_are_understood_with_their_groups() {
             entry(id(5, 0), &["other", "field"]),
             entry(id(6, 0), &["a", "9", "b", "9"]),
         ];
-        assert_eq!(*entries, Piece::Entries(expected));
+        assert_eq!(*entries, ValuePiece::Entries(expected));
         let expected = StreamMeta { last: id(6, 0), deleted: id(1, 2), added: 4 };
-        assert_eq!(*counters, Piece::Counters(expected));
+        assert_eq!(*counters, ValuePiece::Counters(expected));
         assert_eq!(
             (group.last, group.read, idle.last, idle.read),
             (id(5, 0), Some(3), id(6, 0), None)
@@ -124,7 +125,7 @@ fn streams_of_three_servers_are_understood_with_their_groups() {
         };
         assert_eq!(owned.collect::<Vec<_>>(), expected);
     }
-    assert_eq!(read(REDIS_8).unwrap().keys["requests"].1.last(), Some(&Piece::Producers(1)));
+    assert_eq!(read(REDIS_8).unwrap().keys["requests"].1.last(), Some(&ValuePiece::Producers(1)));
 }
 
 #[test]
@@ -219,7 +220,7 @@ fn files_round_trip_and_a_value_that_the_target_cannot_load_is_an_error() {
         [(REDIS_7, Target::Any), (VALKEY, Target::Valkey), (VALKEY, Target::Redis)]
     {
         let mut contents = read(file).unwrap();
-        let key = Key { name: b"long".into(), ..contents.keys["stream"].0.clone() };
+        let key = KeyMeta { name: b"long".into(), ..contents.keys["stream"].0.clone() };
         contents.keys.insert("long".into(), (key, stream(250)));
         assert_eq!(read(&write(&contents, target).unwrap()).unwrap(), contents);
     }

@@ -4,7 +4,7 @@
 use std::panic::catch_unwind;
 
 use super::files::{REDIS_7, REDIS_8, VALKEY};
-use crate::{CommandBuilder, Dump, Error, Item, Piece, PieceSize, Reader, dump};
+use crate::{CommandBuilder, DumpReader, Error, Item, PieceSize, Reader, ValuePiece, dump};
 
 const SEEDS: u64 = 3000;
 /// Bytes with a meaning in lengths, listpacks and opcodes.
@@ -35,12 +35,14 @@ fn mutated(mut state: u64) -> Vec<u8> {
     file
 }
 
-fn pieces(mut next: impl FnMut() -> Result<Option<Piece>, Error>) -> Result<Vec<Piece>, Error> {
+fn pieces(
+    mut next: impl FnMut() -> Result<Option<ValuePiece>, Error>,
+) -> Result<Vec<ValuePiece>, Error> {
     std::iter::from_fn(|| next().transpose()).collect()
 }
 
 fn dumped_again(payload: &[u8]) -> Vec<u8> {
-    let mut read = Dump::new(payload).unwrap();
+    let mut read = DumpReader::new(payload).unwrap();
     dump(&pieces(|| read.next_piece()).unwrap())
 }
 

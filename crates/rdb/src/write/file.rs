@@ -5,7 +5,7 @@ use super::value::{Encoder, ValueSummary};
 use super::{Target, UnsupportedValue, put_number, put_string};
 use crate::crc;
 use crate::format::{BROKEN_OFF, Version, opcode};
-use crate::piece::{Key, Piece};
+use crate::piece::{KeyMeta, ValuePiece};
 
 /// Encodes an RDB file, and buffers the bytes until the caller takes them.
 #[derive(Debug)]
@@ -48,7 +48,11 @@ impl Writer {
     ///
     /// # Errors
     /// The target's RDB format cannot represent the value.
-    pub fn key(&mut self, key: &Key, value_summary: ValueSummary) -> Result<(), UnsupportedValue> {
+    pub fn key(
+        &mut self,
+        key: &KeyMeta,
+        value_summary: ValueSummary,
+    ) -> Result<(), UnsupportedValue> {
         if let Some(what) = value_summary.lacks_form(self.target) {
             return Err(UnsupportedValue { db: key.db, name: key.name.clone(), what });
         }
@@ -72,7 +76,7 @@ impl Writer {
     ///
     /// # Panics
     /// No key was begun.
-    pub fn piece(&mut self, piece: &Piece) {
+    pub fn piece(&mut self, piece: &ValuePiece) {
         let (encoder, written) = self.value.as_mut().expect("a piece follows its key");
         encoder.piece(piece, &mut self.buffer);
         written.add(piece);

@@ -11,7 +11,7 @@ const TRAILER_BYTES: usize = 9;
 /// Joins files that [`Writer`](super::Writer)s have made for one target, part by part. They must
 /// have different keys and libraries.
 #[derive(Debug)]
-pub struct Joiner {
+pub struct FileMerger {
     /// The checksum of all bytes returned so far.
     crc: u64,
     /// The most recent bytes, which are held back because they may be the current file's trailer.
@@ -20,7 +20,7 @@ pub struct Joiner {
     header_bytes: usize,
 }
 
-impl Joiner {
+impl FileMerger {
     /// Creates a joiner from the first part of each file. The output uses the highest of their
     /// versions, which supports all encodings of the lower ones.
     #[must_use]
@@ -74,7 +74,7 @@ mod tests {
         let files = [(Target::Any, &[][..]), (Target::Redis, &["a", "b"]), (Target::Any, &["c"])];
         let files = files.map(|(target, libraries)| file(target, libraries));
         for bytes in 1..30 {
-            let (mut joiner, mut joined) = (Joiner::new(&files), Vec::new());
+            let (mut joiner, mut joined) = (FileMerger::new(&files), Vec::new());
             for file in &files {
                 file.chunks(bytes).for_each(|part| joined.extend(joiner.add(part)));
                 joiner.end_file();

@@ -65,7 +65,7 @@ pub(super) fn merge(group: &mut Group, piece: &Group) {
 }
 
 /// A part of a consumer group. Parts are written in file order, so that a whole group need not be
-/// held in memory, as it must with [`crate::Piece::Group`].
+/// held in memory, as it must with [`crate::ValuePiece::Group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupPart {
     /// A group without its consumers, and the number of its pending entries.

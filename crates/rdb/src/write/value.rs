@@ -6,7 +6,7 @@ use super::stream::{self, GroupPart, put_id};
 use super::{Target, put_number, put_string};
 use crate::document;
 use crate::format::{UNKNOWN, form, module};
-use crate::piece::{Entry, Field, Group, Id, Kind, Piece};
+use crate::piece::{Entry, Field, Group, Id, Kind, ValuePiece};
 
 /// Redis keeps the deadline of a field in 48 bits, and refuses a file with a later one.
 const REDIS_FIELD_MS_MAX: u64 = (1 << 48) - 1;
@@ -36,20 +36,20 @@ impl ValueSummary {
     }
 
     /// Counts the next piece.
-    pub fn add(&mut self, piece: &Piece) {
+    pub fn add(&mut self, piece: &ValuePiece) {
         self.kind = Some(piece.kind());
         match piece {
-            Piece::Hash(fields) => {
+            ValuePiece::Hash(fields) => {
                 let deadlines = fields.iter().filter_map(|field| field.deadline_ms);
                 self.latest_ms = deadlines.clone().chain(self.latest_ms).max();
                 self.earliest_ms = deadlines.chain(self.earliest_ms).min();
             }
-            Piece::Entries(entries) => {
+            ValuePiece::Entries(entries) => {
                 self.nodes += stream::nodes(entries).count() as u64;
                 self.first = self.first.or(entries.first().map(|entry| entry.id));
                 self.is_disputed |= entries.iter().any(Entry::has_disputed_length);
             }
-            Piece::Group(group) => {
+            ValuePiece::Group(group) => {
                 if self.last_group.as_ref() != Some(&group.name) {
                     self.groups += 1;
                     self.last_group = Some(group.name.clone());
@@ -133,21 +133,23 @@ impl Encoder {
         }
     }
 
-    pub(super) fn piece(&mut self, piece: &Piece, out: &mut Vec<u8>) {
+    pub(super) fn piece(&mut self, piece: &ValuePiece, out: &mut Vec<u8>) {
         match piece {
-            Piece::String(value) => put_string(out, value),
-            Piece::List(all) | Piece::Set(all) => all.iter().for_each(|it| put_string(out, it)),
-            Piece::Zset(members) => members.iter().for_each(|(member, score)| {
+            ValuePiece::String(value) => put_string(out, value),
+            ValuePiece::List(all) | ValuePiece::Set(all) => {
+                all.iter().for_each(|it| put_string(out, it));
+            }
+            ValuePiece::Zset(members) => members.iter().for_each(|(member, score)| {
                 put_string(out, member);
                 out.extend(score.to_le_bytes());
             }),
-            Piece::Hash(fields) => fields.iter().for_each(|field| self.field(field, out)),
-            Piece::Entries(entries) => stream::nodes(entries).for_each(|node| {
+            ValuePiece::Hash(fields) => fields.iter().for_each(|field| self.field(field, out)),
+            ValuePiece::Entries(entries) => stream::nodes(entries).for_each(|node| {
                 let mut pack = Listpack::default();
                 pack.pads = self.target == Target::Redis7;
                 stream::put_node(out, node, pack);
             }),
-            Piece::Counters(counters) => {
+            ValuePiece::Counters(counters) => {
                 put_number(out, self.value_summary.elements);
                 put_id(out, counters.last);
                 put_id(out, self.value_summary.first.unwrap_or_default());
@@ -155,19 +157,19 @@ impl Encoder {
                 put_number(out, counters.added);
                 put_number(out, self.value_summary.groups);
             }
-            Piece::Group(piece) => {
+            ValuePiece::Group(piece) => {
                 if let Some(group) = self.group.as_mut().filter(|it| it.name == piece.name) {
                     return stream::merge(group, piece);
                 }
                 self.end(out);
                 self.group = Some(piece.clone());
             }
-            Piece::Json(json) => {
+            ValuePiece::Json(json) => {
                 put_number(out, module::STRING);
                 put_string(out, &document::text(json));
                 put_number(out, module::END);
             }
-            Piece::Producers(_) => {}
+            ValuePiece::Producers(_) => {}
         }
     }
 

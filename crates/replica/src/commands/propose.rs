@@ -47,7 +47,7 @@ use self::decision::{
 use self::draft::{BuildMethod, DraftEntry};
 use self::free_space::{DataLimitTracker, EntryGrowthBounds, GrowthAllowance};
 use self::trial::{BlockedClientsView, BuiltEntry, ServedClients};
-use self::trying::{Trial, TrialEntryInput};
+use self::trying::{PendingTrial, TrialEntryInput};
 use crate::commands::apply::queue::ApplyQueue;
 use crate::commands::scripts::ScriptRuntime;
 use crate::commands::tickets::BlockedCommands;
@@ -77,7 +77,7 @@ pub(crate) enum NextEntry {
     Idle {
         needs_trial: bool,
     },
-    Trial(Box<Trial>),
+    Trial(Box<PendingTrial>),
     Draft(Box<DraftEntry>),
 }
 

@@ -21,7 +21,7 @@ use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Group, Index};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_env::Mono;
-use quorate_keyspace::Read;
+use quorate_keyspace::ReadOutcome;
 
 use crate::commands::apply::queue::ApplyQueue;
 use crate::commands::read::reads::{ConfirmedReads, ReadBatch, ReadQueues};
@@ -29,7 +29,7 @@ use crate::commands::scripts::ScriptRuntime;
 use crate::context::disk_state::DiskState;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::session::{ReadToReexecute, ReplyHandle};
 use crate::encoding::entry::{self, PartDecoder};
 use crate::state::outcome::outcome_of;
@@ -153,7 +153,7 @@ impl ReadQueues {
                 })
             };
             match outcome {
-                Ok(Read::Reply(reply))
+                Ok(ReadOutcome::Reply(reply))
                     if on.settings.buffers.is_over_limit()
                         && !has_scripts
                         && read.reply_handle.lacks_space_for(&reply) =>
@@ -180,10 +180,10 @@ impl ReadQueues {
     /// Such a read waits until the expiry time is committed, because a new leader with a slower
     /// clock would otherwise make the key reappear.
     #[inline]
-    fn finish(&mut self, on: &mut ReplicaContext, read: ExecutableRead<'_>, outcome: Read) {
+    fn finish(&mut self, on: &mut ReplicaContext, read: ExecutableRead<'_>, outcome: ReadOutcome) {
         match outcome {
-            Read::Reply(reply) => self.answer_read(on, read, Ok(reply)),
-            Read::NeedsTimestamp(timestamp_ms) => {
+            ReadOutcome::Reply(reply) => self.answer_read(on, read, Ok(reply)),
+            ReadOutcome::NeedsTimestamp(timestamp_ms) => {
                 self.park_read(on, read, timestamp_ms);
                 on.want_timestamp(timestamp_ms);
             }
@@ -238,7 +238,7 @@ impl ReadQueues {
 
     /// On each tick: fails overdue reads, and repeats requests to the leader that may be lost.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
-        if let Some(limit) = on.now().0.checked_sub(on.timeout(Progress::Waiting)) {
+        if let Some(limit) = on.now().0.checked_sub(on.timeout(CommandStage::Waiting)) {
             for ReadBatch { parts, reply_handles, since, .. } in self.take_overdue(Mono(limit)) {
                 let error = on.no_leader();
                 for (reply_handle, (part, _)) in

@@ -24,7 +24,7 @@ use std::cell::Cell;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_script::{Interpreter, Limits};
 
-use crate::commands::scripts::habits::ScriptHabits;
+use crate::commands::scripts::habits::WritePredictor;
 use crate::commands::scripts::node::SharedScriptState;
 use crate::context::settings::Settings;
 
@@ -36,7 +36,7 @@ pub(crate) struct ScriptRuntime {
     /// The event loop's Lua VM, created on first use.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) shared: SharedScriptState,
-    pub(crate) habits: ScriptHabits,
+    pub(crate) habits: WritePredictor,
     /// The number of the latest trial, which identifies its result from a worker thread.
     pub(crate) next_number: u64,
     /// The number of the leader's speculative executions that were moved to a worker thread.

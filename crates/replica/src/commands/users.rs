@@ -26,13 +26,13 @@ const SPREAD_TIME: Duration = Duration::from_secs(5);
 
 /// The user ID and the conditions (ACL version and scope) that are logged with a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UserConditions {
+pub(crate) struct AclContext {
     pub(crate) conditions: AclPreconditions,
     /// The hash of the user name, or 0 for `default` and for users without a record.
     pub(crate) user: u64,
 }
 
-impl UserConditions {
+impl AclContext {
     /// Returns the user ID and conditions for the next command of `session`.
     pub(crate) fn of(keyspace: &Keyspace, session: &SharedSession) -> Self {
         let (users, conditions) = (keyspace.users(), session.conditions());

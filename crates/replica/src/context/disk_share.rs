@@ -19,7 +19,7 @@ use quorate_consensus::{Group, Index, SnapshotMetadata};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
 
-use crate::context::disk_state::Disks;
+use crate::context::disk_state::DiskObservations;
 use crate::context::effects::FatalError;
 use crate::context::local::{ReplicaContext, reserve};
 use crate::context::memory_share::MemoryBudget;
@@ -176,7 +176,7 @@ pub(crate) struct DiskSpaceAllocator {
     /// The last index of a member that needs a snapshot instead of the later entries. The log is
     /// compacted beyond this index, which makes Raft send the snapshot.
     pub(crate) cut_beyond: Option<Index>,
-    pub(crate) disks: Disks,
+    pub(crate) disks: DiskObservations,
 }
 
 impl DiskSpaceAllocator {

@@ -51,7 +51,7 @@ pub enum DiskState {
 
 /// The inputs of the disk states, except for this member's free space.
 #[derive(Debug, Default)]
-pub(crate) struct Disks {
+pub(crate) struct DiskObservations {
     /// The other members that report a problem.
     pub(crate) reported: BTreeMap<NodeId, DiskState>,
     pub(crate) is_degraded: bool,

@@ -13,7 +13,7 @@ use quorate_api::Message;
 use quorate_api::audit::Sender;
 use quorate_consensus::{CommittedEntry, Index, SnapshotMetadata};
 use quorate_engine::EngineError;
-use quorate_keyspace::{Change, Flush};
+use quorate_keyspace::{Change, FlushEvent};
 
 use crate::context::divergence::DivergenceVerdict;
 use crate::state::machine::ClusterState;
@@ -62,7 +62,7 @@ pub struct AppliedFlush {
     /// The index of the log entry.
     pub index: Index,
     /// The operation that was applied.
-    pub flush: Flush,
+    pub flush: FlushEvent,
     /// The client that sent the command, if it is connected to this node.
     pub sender: Option<Rc<Sender>>,
 }

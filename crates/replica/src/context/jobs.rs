@@ -11,7 +11,7 @@ use quorate_env::Lane;
 pub(crate) enum ContextJob {
     EngineWorked,
     /// A sampled estimate of the evictable bytes, grouped by how rarely or long ago they were used.
-    ColdnessSampled(Result<crate::context::memory_share::ColdnessHistogram, EngineError>),
+    ColdnessSampled(Result<crate::context::memory_share::EvictionHistogram, EngineError>),
 }
 
 /// The result of a job, which the node passes to [`crate::Replica::take_report`].

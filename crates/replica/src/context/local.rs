@@ -20,7 +20,7 @@ use quorate_consensus::{
 };
 use quorate_engine::Background;
 use quorate_env::{Env, Mono};
-use quorate_keyspace::{Counters, Keyspace, WorkDone};
+use quorate_keyspace::{Counters, Keyspace, WorkUnits};
 
 use crate::context::availability::Availability;
 use crate::context::disk_share::DiskSpaceAllocator;
@@ -35,7 +35,7 @@ use crate::context::memory_share::{
 use crate::context::observer::SimulationObserver;
 use crate::context::relay::RelayQueues;
 use crate::context::service::outage::OutageClock;
-use crate::context::service::{Outage, ServiceState};
+use crate::context::service::{OutageCause, ServiceState};
 use crate::context::session::{ReplyHandle, SharedSession};
 use crate::context::settings::Settings;
 use crate::context::timestamp::TimestampClock;
@@ -91,7 +91,7 @@ pub struct ReplicaContext {
     pub(crate) group: Option<Group>,
     pub(crate) machine: StateMachine,
     /// The work that this event loop iteration did on state machines that have since been replaced.
-    pub(crate) spent_before_swap: WorkDone,
+    pub(crate) spent_before_swap: WorkUnits,
     pub(crate) timestamp: TimestampClock,
     /// The highest entry timestamp that a waiting read needs to be committed before it can report a
     /// key as expired, or 0 if no read needs one.
@@ -260,7 +260,7 @@ impl ReplicaContext {
             "this shard has not been split off yet".into()
         } else if self.other_leader().is_some_and(|it| self.is_reachable(it)) && !self.has_state() {
             "this node is still catching up with the leader".into()
-        } else if self.service == ServiceState::Unavailable(Outage::MajorityFull) {
+        } else if self.service == ServiceState::Unavailable(OutageCause::MajorityFull) {
             "a majority of the voters is unreachable or has a full disk; free disk space, or \
              restart the missing voters"
                 .into()

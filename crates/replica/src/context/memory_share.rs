@@ -25,7 +25,7 @@ use quorate_consensus::ResourceShare;
 use quorate_env::Mono;
 
 use self::parts::{MemoryRequestHandle, MemoryRequestTable, ReplicaUsage};
-pub(crate) use self::profile::ColdnessHistogram;
+pub(crate) use self::profile::EvictionHistogram;
 use self::sampling::SamplingState;
 pub(crate) use self::versioned::StoredKeyKinds;
 use crate::context::disk_share::DiskUsage;

@@ -4,7 +4,7 @@
 use quorate_api::shards::ShardId;
 use quorate_consensus::observer::GroupObserver;
 use quorate_consensus::{Index, MembershipConfig, NodeId, Term};
-use quorate_keyspace::{Keyspace, WorkDone};
+use quorate_keyspace::{Keyspace, WorkUnits};
 
 pub use crate::context::turn::TURN_MAX;
 pub use crate::state::catalog::Catalog;
@@ -22,7 +22,7 @@ pub struct AppliedEntryId {
 
 /// A member's role, and for a leader, the most fragile state that a change of role would interrupt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Activity {
+pub enum RoleState {
     /// The member knows no leader.
     #[default]
     Leaderless,
@@ -54,7 +54,7 @@ pub trait SimulationObserver: GroupObserver {
     /// A learner leaves the parent shard at this state, to become a member of a split's new shard.
     fn forks(&self, _: NodeId, _parent: ShardId, _: &Keyspace) {}
     /// Reports what `node` is doing at the end of an event loop iteration.
-    fn is_doing(&self, _: NodeId, _: Activity) {}
+    fn is_doing(&self, _: NodeId, _: RoleState) {}
     /// `node` has finished an event loop iteration, in which it did the work `spent`.
-    fn turned(&self, node: NodeId, spent: WorkDone);
+    fn turned(&self, node: NodeId, spent: WorkUnits);
 }

@@ -18,7 +18,7 @@ use quorate_env::Mono;
 use quorate_keyspace::reply_codec;
 
 use crate::context::local::ReplicaContext;
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::session::{ReplyHandle, SharedSession};
 use crate::encoding::failure;
 use crate::encoding::frames::Frame;
@@ -29,12 +29,12 @@ const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
 const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum RelayKind {
     Read,
     Renewal,
 }
 
-impl Kind {
+impl RelayKind {
     fn of(reply_handle: &ReplyHandle) -> Self {
         if reply_handle.kind().is_write() { Self::Renewal } else { Self::Read }
     }
@@ -50,7 +50,7 @@ impl Kind {
 
 /// A command of a local client that waits for the leader's reply.
 #[derive(Debug)]
-struct Command {
+struct PendingCommand {
     reply_handle: ReplyHandle,
     part: Bytes,
     since: Mono,
@@ -62,10 +62,10 @@ struct Command {
 #[derive(Debug, Default)]
 struct Queue {
     /// The commands without a number, keyed by their session's ID and their position in it.
-    waiting: BTreeMap<(u64, u64), Command>,
+    waiting: BTreeMap<(u64, u64), PendingCommand>,
     /// The session that is served next, in round-robin order.
     next_session: u64,
-    numbered: BTreeMap<u64, Command>,
+    numbered: BTreeMap<u64, PendingCommand>,
 }
 
 /// The commands that this node relays as a follower.
@@ -79,7 +79,7 @@ pub(crate) struct RelayQueues {
 
 /// The commands that followers have relayed to this leader, each in an internal session.
 #[derive(Debug, Default)]
-pub(crate) struct RelayedCommands(BTreeMap<(NodeId, Kind, u64), SharedSession>);
+pub(crate) struct RelayedCommands(BTreeMap<(NodeId, RelayKind, u64), SharedSession>);
 
 impl Queue {
     fn is_empty(&self) -> bool {
@@ -87,7 +87,7 @@ impl Queue {
     }
 
     /// Removes a command whose session awaits no earlier reply. Sessions are served round-robin.
-    fn take_next(&mut self) -> Option<Command> {
+    fn take_next(&mut self) -> Option<PendingCommand> {
         let place = self.first_ready(self.next_session).or_else(|| self.first_ready(0))?;
         self.next_session = place.0 + 1;
         self.waiting.remove(&place)
@@ -106,7 +106,7 @@ impl Queue {
     }
 
     /// Removes the commands for which `fits` is true, preserving the order within each session.
-    fn take(&mut self, fits: impl Fn(&Command) -> bool) -> Vec<Command> {
+    fn take(&mut self, fits: impl Fn(&PendingCommand) -> bool) -> Vec<PendingCommand> {
         let numbered = self.numbered.extract_if(.., |_, it| fits(it)).map(|(_, it)| it);
         numbered.chain(self.waiting.extract_if(.., |_, it| fits(it)).map(|(_, it)| it)).collect()
     }
@@ -114,29 +114,29 @@ impl Queue {
 
 impl RelayQueues {
     #[inline]
-    pub(crate) fn has(&self, kind: Kind) -> bool {
+    pub(crate) fn has(&self, kind: RelayKind) -> bool {
         match kind {
-            Kind::Read => !self.reads.is_empty(),
-            Kind::Renewal => !self.renewals.is_empty(),
+            RelayKind::Read => !self.reads.is_empty(),
+            RelayKind::Renewal => !self.renewals.is_empty(),
         }
     }
 
-    fn queue(&mut self, kind: Kind) -> &mut Queue {
+    fn queue(&mut self, kind: RelayKind) -> &mut Queue {
         match kind {
-            Kind::Read => &mut self.reads,
-            Kind::Renewal => &mut self.renewals,
+            RelayKind::Read => &mut self.reads,
+            RelayKind::Renewal => &mut self.renewals,
         }
     }
 
     fn push(&mut self, reply_handle: ReplyHandle, part: Vec<u8>, since: Mono) {
-        let kind = Kind::of(&reply_handle);
+        let kind = RelayKind::of(&reply_handle);
         match kind {
-            Kind::Read => reply_handle.pass_on(),
-            Kind::Renewal => reply_handle.run_alone(),
+            RelayKind::Read => reply_handle.pass_on(),
+            RelayKind::Renewal => reply_handle.run_alone(),
         }
         let place = reply_handle.place_in_queue(self.last_session + 1);
         self.last_session = self.last_session.max(place.0);
-        let command = Command { reply_handle, part: part.into(), since, sent: None };
+        let command = PendingCommand { reply_handle, part: part.into(), since, sent: None };
         self.queue(kind).waiting.insert(place, command);
     }
 }
@@ -152,7 +152,7 @@ impl ReplicaContext {
     }
 
     /// Sends the commands that are new, or whose reply is late.
-    pub(crate) fn send_relayed(&mut self, kind: Kind, leader: NodeId) {
+    pub(crate) fn send_relayed(&mut self, kind: RelayKind, leader: NodeId) {
         let mut queue = std::mem::take(self.relay.queue(kind));
         while queue.numbered.len() < kind.sent_max()
             && let Some(command) = queue.take_next()
@@ -170,8 +170,8 @@ impl ReplicaContext {
             }
             let part = command.part.clone();
             let frame = match kind {
-                Kind::Read => Frame::ReadPass { number, part },
-                Kind::Renewal => Frame::Renew { number, part },
+                RelayKind::Read => Frame::ReadPass { number, part },
+                RelayKind::Renewal => Frame::Renew { number, part },
             };
             if !self.send_frame(leader, LinkKind::Bulk, &frame) {
                 break;
@@ -182,8 +182,15 @@ impl ReplicaContext {
     }
 
     /// Delivers the leader's reply to the relayed command `number`, which reflects `index`.
-    pub(crate) fn relay_answered(&mut self, kind: Kind, number: u64, index: Index, answer: Bytes) {
-        let Some(Command { reply_handle, .. }) = self.relay.queue(kind).numbered.remove(&number)
+    pub(crate) fn relay_answered(
+        &mut self,
+        kind: RelayKind,
+        number: u64,
+        index: Index,
+        answer: Bytes,
+    ) {
+        let Some(PendingCommand { reply_handle, .. }) =
+            self.relay.queue(kind).numbered.remove(&number)
         else {
             return;
         };
@@ -191,8 +198,8 @@ impl ReplicaContext {
             Err(Error::not_applied("this node can't decode the leader's reply"))
         });
         match kind {
-            Kind::Read => reply_handle.passed_at(index.0),
-            Kind::Renewal => answer = answer.map_err(|error| unconfirmed(error.reason())),
+            RelayKind::Read => reply_handle.passed_at(index.0),
+            RelayKind::Renewal => answer = answer.map_err(|error| unconfirmed(error.reason())),
         }
         // The index keeps the session's later reads from seeing an older state than this reply.
         self.released.extend(reply_handle.answer(answer, index.0));
@@ -201,25 +208,25 @@ impl ReplicaContext {
     /// On each tick: fails the relayed commands that are overdue.
     pub(crate) fn expire_relayed(&mut self) {
         let mut relay = std::mem::take(&mut self.relay);
-        let is_overdue = |it: &Command, progress| self.is_overdue(progress, it.since, false);
-        let reads = relay.reads.take(|it| is_overdue(it, Progress::Waiting));
-        let renewals = relay.renewals.take(|it| is_overdue(it, Progress::InFlight));
+        let is_overdue = |it: &PendingCommand, progress| self.is_overdue(progress, it.since, false);
+        let reads = relay.reads.take(|it| is_overdue(it, CommandStage::Waiting));
+        let renewals = relay.renewals.take(|it| is_overdue(it, CommandStage::InFlight));
         self.relay = relay;
-        for Command { reply_handle, part, since, .. } in reads {
+        for PendingCommand { reply_handle, part, since, .. } in reads {
             let error = self.no_space(
                 "the node has fallen behind and must forward reads to the leader, which did not \
                  respond in time",
             );
             self.expire_read(reply_handle, &part, since, &error);
         }
-        for Command { reply_handle, .. } in renewals {
+        for PendingCommand { reply_handle, .. } in renewals {
             self.answer(reply_handle, Err(unconfirmed("no leader responded in time")));
         }
     }
 
     /// Fails the relayed renewals, whose outcome is unknown.
     pub(crate) fn abandon_renewals(&mut self, reason: &str) {
-        for Command { reply_handle, .. } in self.relay.renewals.take(|_| true) {
+        for PendingCommand { reply_handle, .. } in self.relay.renewals.take(|_| true) {
             self.answer(reply_handle, Err(unconfirmed(reason)));
         }
     }
@@ -233,7 +240,12 @@ impl ReplicaContext {
 impl RelayedCommands {
     /// Opens the session for a relayed command, unless the command is already executing or its
     /// follower has too many commands here.
-    pub(crate) fn open(&mut self, from: NodeId, kind: Kind, number: u64) -> Option<&SharedSession> {
+    pub(crate) fn open(
+        &mut self,
+        from: NodeId,
+        kind: RelayKind,
+        number: u64,
+    ) -> Option<&SharedSession> {
         // Allow for commands that the follower has given up, but that are still executing.
         let count = self.0.range((from, kind, 0)..=(from, kind, u64::MAX)).count();
         if count >= 2 * kind.sent_max() || self.0.contains_key(&(from, kind, number)) {
@@ -248,14 +260,14 @@ impl RelayedCommands {
             return;
         }
         self.0.retain(|&(member, kind, number), session| {
-            if kind == Kind::Read && on.queued_bytes(member) > QUEUED_BYTES_MAX {
+            if kind == RelayKind::Read && on.queued_bytes(member) > QUEUED_BYTES_MAX {
                 return true;
             }
             let Poll::Ready(answer) = session.poll_answer(cx) else { return true };
             let (index, answer) = (Index(session.seen()), encode_answer(&answer));
             let frame = match kind {
-                Kind::Read => Frame::ReadPassed { number, index, answer },
-                Kind::Renewal => Frame::Renewed { number, index, answer },
+                RelayKind::Read => Frame::ReadPassed { number, index, answer },
+                RelayKind::Renewal => Frame::Renewed { number, index, answer },
             };
             on.send_frame(member, LinkKind::Bulk, &frame);
             false

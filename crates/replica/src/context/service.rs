@@ -29,7 +29,7 @@ pub(crate) enum ServiceState {
     Relaying(DiskFault),
     /// An election or a leadership transfer is in progress.
     Delayed,
-    Unavailable(Outage),
+    Unavailable(OutageCause),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) enum DiskFault {
 
 /// Why a replica is unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outage {
+pub(crate) enum OutageCause {
     /// No leader has been known for longer than an election takes.
     NoLeader,
     /// No leader has been reachable for longer than an election takes.
@@ -78,7 +78,7 @@ pub(crate) enum Action {
 
 /// How long a command may wait. The durations are in [`timeouts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Timeout {
+pub(crate) enum TimeoutClass {
     /// There is probably no majority, so the command waits for only one more election.
     Election,
     /// Another node may serve the client better.
@@ -99,10 +99,10 @@ impl ServiceState {
             Self::Relaying(DiskFault::Stalled) => [Execute, Relay, Execute, Execute],
             Self::Relaying(DiskFault::LowOnSpace) => [Execute, Relay, Execute, Reject],
             Self::Relaying(DiskFault::Full) => [Relay, Relay, Reject, Reject],
-            Self::Unavailable(Outage::MajorityFull) => [Execute, Wait, Wait, Reject],
+            Self::Unavailable(OutageCause::MajorityFull) => [Execute, Wait, Wait, Reject],
             Self::Delayed
             | Self::Unavailable(
-                Outage::NoLeader | Outage::LeaderUnreachable | Outage::CatchingUp,
+                OutageCause::NoLeader | OutageCause::LeaderUnreachable | OutageCause::CatchingUp,
             ) => [Wait, Wait, Wait, Wait],
         };
         match class {
@@ -115,18 +115,20 @@ impl ServiceState {
     }
 
     /// Returns the timeout of a command that has not been proposed or forwarded.
-    pub(crate) fn timeout(self) -> Timeout {
+    pub(crate) fn timeout(self) -> TimeoutClass {
         match self {
             Self::Serving
             | Self::OnlyFreeingSpace
             | Self::Relaying(DiskFault::Stalled | DiskFault::LowOnSpace)
-            | Self::Delayed => Timeout::Long,
+            | Self::Delayed => TimeoutClass::Long,
             Self::ReadOnly
             | Self::Relaying(DiskFault::Full)
             | Self::Unavailable(
-                Outage::LeaderUnreachable | Outage::CatchingUp | Outage::MajorityFull,
-            ) => Timeout::Short,
-            Self::Unavailable(Outage::NoLeader) => Timeout::Election,
+                OutageCause::LeaderUnreachable
+                | OutageCause::CatchingUp
+                | OutageCause::MajorityFull,
+            ) => TimeoutClass::Short,
+            Self::Unavailable(OutageCause::NoLeader) => TimeoutClass::Election,
         }
     }
 }
@@ -149,7 +151,7 @@ impl ReplicaContext {
         if own.max(majority) < DiskState::LowOnSpace {
             ServiceState::Serving
         } else if majority == DiskState::Full {
-            ServiceState::Unavailable(Outage::MajorityFull)
+            ServiceState::Unavailable(OutageCause::MajorityFull)
         } else if self.awaits_handover() {
             ServiceState::Delayed
         } else if own == DiskState::Unwritable {

@@ -32,7 +32,7 @@ use quorate_api::encoded::EncodedList;
 use quorate_api::scope::FullScope;
 use quorate_api::{Answer, Consistency, Error, Reply};
 use quorate_consensus::planted::{self, PlantedBug};
-use quorate_keyspace::ListForm;
+use quorate_keyspace::ListFormat;
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 use self::executed::SlowCommandTimes;
@@ -43,10 +43,10 @@ use self::pops::BlockingPopState;
 use self::read_order::ReadOrderTracker;
 pub(crate) use self::read_order::ReadToReexecute;
 use self::resubmission::ResubmitBuffer;
-use self::senders::CommandSenders;
-use self::waiting::Wait;
+use self::senders::CommandUsers;
+use self::waiting::SuspensionState;
 pub(crate) use self::workers::JobCounts;
-use self::workers::Worker;
+use self::workers::JobWorkerState;
 use crate::context::admission::demand::WriteDemand;
 use crate::context::admission::window::WritePermit;
 use crate::encoding::entry::AclPreconditions;
@@ -75,9 +75,9 @@ const VIEWS_MAX: usize = 256;
 /// Counts the unfinished wide reads (such as SCAN) that run between pipelined writes. Each such
 /// read holds one reference.
 #[derive(Debug, Default)]
-pub(crate) struct WideReadCounter(Rc<()>);
+pub(crate) struct ScanReadCounter(Rc<()>);
 
-impl WideReadCounter {
+impl ScanReadCounter {
     fn count(&self) -> usize {
         Rc::strong_count(&self.0) - 1
     }
@@ -170,7 +170,7 @@ struct SessionState {
     /// The number of unfinished reads that have joined a batch of pipelined writes, and execute
     /// between those writes when their log entry is applied.
     placed: usize,
-    /// One reference to the [`WideReadCounter`] for each of the session's wide reads (such
+    /// One reference to the [`ScanReadCounter`] for each of the session's wide reads (such
     /// as SCAN) that has joined a batch of writes.
     views: Vec<Rc<()>>,
     /// The number of started, unfinished reads that execute on their own, outside a write batch.
@@ -184,7 +184,7 @@ struct SessionState {
     read_order: ReadOrderTracker,
     /// One more than the number of the last command that has a result, or may have taken effect.
     last_result: u64,
-    wait: Wait,
+    wait: SuspensionState,
     held: VecDeque<QueuedCommand>,
     waker: Option<Waker>,
     /// True once the session has ended, so no client will read its replies.
@@ -192,16 +192,16 @@ struct SessionState {
     seen: u64,
     consistency: Option<Consistency>,
     /// How reads may return many elements.
-    list_form: ListForm,
+    list_form: ListFormat,
     /// The tickets (IDs) of the session's blocked commands.
     tickets: Vec<u64>,
     pops: BlockingPopState,
-    worker: Worker,
+    worker: JobWorkerState,
     /// The version of the permissions of the session's user, if it has a user.
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,
     signature: Option<u64>,
-    senders: CommandSenders,
+    senders: CommandUsers,
     executed: SlowCommandTimes,
     kept: ResubmitBuffer,
     /// Set if the session returns the messages of its scripts together with their replies.
@@ -294,7 +294,7 @@ impl SharedSession {
     pub(crate) fn release(
         &self,
         takes_reads: bool,
-        views: &WideReadCounter,
+        views: &ScanReadCounter,
     ) -> Option<ReadyCommand> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
@@ -318,7 +318,7 @@ impl SharedSession {
     /// reads join the write's batch, in front of the write.
     pub(crate) fn release_with_reads(
         &self,
-        views: &WideReadCounter,
+        views: &ScanReadCounter,
     ) -> Option<(Vec<ReadyCommand>, ReadyCommand)> {
         let mut state = self.0.borrow_mut();
         let count = state.next_write(views)?;
@@ -346,7 +346,7 @@ impl SharedSession {
 
     /// Allows the session's reads to return [encoded](quorate_api::encoded) lists.
     pub fn accept_encoded(&self) {
-        self.0.borrow_mut().list_form = ListForm::Encoded;
+        self.0.borrow_mut().list_form = ListFormat::Encoded;
     }
 
     /// Records that the session's subsequent commands were authorized under `acl_version`.
@@ -588,7 +588,7 @@ impl SessionState {
     }
 
     /// Counts a read that has joined a batch of pipelined writes.
-    fn place(&mut self, kind: CommandKind, views: &WideReadCounter) {
+    fn place(&mut self, kind: CommandKind, views: &ScanReadCounter) {
         self.placed += 1;
         self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
     }

@@ -4,18 +4,18 @@
 //! a long pause. So the iteration also has a budget, and starts no further work once that budget is
 //! spent.
 
-use quorate_keyspace::{Budget, WorkDone};
+use quorate_keyspace::{ReadBudget, WorkUnits};
 
 use crate::context::local::ReplicaContext;
 use crate::encoding::entry::LONG_ARGS;
 
 /// The budget of an event loop iteration. `excess` allows a few milliseconds of work that is out of
 /// proportion to the request sizes, and `records` allows somewhat more work in total.
-const TURN: WorkDone = WorkDone { records: 64 * 1024, excess: 8 * 1024 };
+const TURN: WorkUnits = WorkUnits { records: 64 * 1024, excess: 8 * 1024 };
 
 /// The most work that an event loop iteration can do: its own budget and that of one applied or
 /// speculatively executed entry, each exceeded by one copied value, plus the Pub/Sub budget.
-pub const TURN_MAX: WorkDone = WorkDone { records: 2 * 1024 * 1024, excess: 64 * 1024 };
+pub const TURN_MAX: WorkUnits = WorkUnits { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
 /// Checking or encoding this many arguments, or estimating their memory use, takes as long as
 /// reading one record.
@@ -33,7 +33,7 @@ impl ReplicaContext {
     }
 
     /// The work of this iteration so far, including the commands submitted before it.
-    pub(crate) fn spent_in_turn(&self) -> WorkDone {
+    pub(crate) fn spent_in_turn(&self) -> WorkUnits {
         let mut spent = self.spent_before_swap;
         spent += self.machine.keyspace().spent();
         spent
@@ -46,11 +46,11 @@ impl ReplicaContext {
     }
 
     /// The work budget for the next reads on the event loop.
-    pub(crate) fn read_budget(&self) -> Budget {
+    pub(crate) fn read_budget(&self) -> ReadBudget {
         if self.spent_in_turn().excess > TURN.excess {
-            Budget::least()
+            ReadBudget::least()
         } else {
-            Budget::of_a_turn()
+            ReadBudget::of_a_turn()
         }
     }
 

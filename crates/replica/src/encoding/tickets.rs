@@ -23,11 +23,11 @@ pub(crate) fn of_logged(revision: u64, format: u64) -> u64 {
 
 /// Hands out the tickets of rehearsed pops on the leader.
 #[derive(Debug, Default)]
-pub(crate) struct TicketCounter {
+pub(crate) struct BlockedIdAllocator {
     next: u64,
 }
 
-impl TicketCounter {
+impl BlockedIdAllocator {
     /// Returns `count` new tickets, or none if they are used up until the next entry. `commit` must
     /// be an entry of this leader's own term, so that no other leader returns the same tickets.
     pub(crate) fn take(&mut self, commit: Index, count: u64) -> Range<u64> {
@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn the_tickets_of_rehearsed_pops_lie_between_those_of_two_entries() {
         let logged = |index, position| of_logged(index * PER_ENTRY + position, REHEARSED_FORMAT);
-        let mut counter = TicketCounter::default();
+        let mut counter = BlockedIdAllocator::default();
         let (first, rest) = (counter.take(Index(5), 3), counter.take(Index(5), PER_ENTRY - 3));
         assert!(logged(5, PER_ENTRY - 1) < first.start && first.end == rest.start);
         assert!(rest.end <= logged(6, 0) && counter.take(Index(5), 1).is_empty());

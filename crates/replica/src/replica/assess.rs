@@ -5,7 +5,7 @@ use quorate_consensus::Index;
 use crate::context::disk_state::DiskState;
 use crate::context::local::ReplicaContext;
 use crate::context::service::outage::LeaderContact;
-use crate::context::service::{DiskFault, Outage, ServiceState, Timeout};
+use crate::context::service::{DiskFault, OutageCause, ServiceState, TimeoutClass};
 use crate::replica::role::{Follower, Role};
 
 impl ReplicaContext {
@@ -16,7 +16,7 @@ impl ReplicaContext {
             contact => contact,
         };
         let tick = self.settings.pace.tick.as_micros().max(1);
-        let long_ticks = self.duration(Timeout::Long).as_micros() / tick;
+        let long_ticks = self.duration(TimeoutClass::Long).as_micros() / tick;
         self.outage.on_tick(contact, long_ticks.try_into().unwrap_or(u32::MAX));
         self.update_service(role);
     }
@@ -58,7 +58,7 @@ impl ReplicaContext {
             self.is_empty() || self.availability.log_end_at_failed_snapshot.is_some_and(is_log_end);
         match self.disk_state() {
             DiskState::Full | DiskState::Unwritable => ServiceState::Relaying(DiskFault::Full),
-            _ if needs_snapshot => ServiceState::Unavailable(Outage::CatchingUp),
+            _ if needs_snapshot => ServiceState::Unavailable(OutageCause::CatchingUp),
             _ if follower.refused_at.is_some() => ServiceState::Delayed,
             DiskState::LowOnSpace => ServiceState::Relaying(DiskFault::LowOnSpace),
             DiskState::Stalled => ServiceState::Relaying(DiskFault::Stalled),

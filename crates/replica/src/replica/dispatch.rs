@@ -13,11 +13,11 @@ use quorate_api::{
     Args, Call, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec, Transaction,
 };
 use quorate_consensus::planted::{self, PlantedBug};
-use quorate_keyspace::{Read, reads_only_named_keys};
+use quorate_keyspace::{ReadOutcome, reads_only_named_keys};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::commands::propose::free_space::memory_refusal;
-use crate::commands::users::UserConditions;
+use crate::commands::users::AclContext;
 use crate::commands::write::batch::PipelinedReadOrder;
 use crate::commands::write::staging;
 use crate::context::admission::demand::WriteDemand;
@@ -195,8 +195,8 @@ impl Replica {
     /// Attributes the session's next command to its user, and returns the user ID and the
     /// conditions (ACL version and scope) to log with the command.
     #[inline]
-    fn identify(&mut self, session: &SharedSession) -> UserConditions {
-        let mark = UserConditions::of(self.keyspace(), session);
+    fn identify(&mut self, session: &SharedSession) -> AclContext {
+        let mark = AclContext::of(self.keyspace(), session);
         let acl_version = mark.conditions.acl_version;
         session.identify(acl_version, || self.admission.user(&self.local, acl_version));
         mark
@@ -276,7 +276,7 @@ impl Replica {
         let keyspace = self.keyspace();
         let (budget, now_ms) = (self.read_budget(), keyspace.timestamp_ms());
         let answer = keyspace.read(&budget, now_ms, call.db, call.spec, call.args);
-        matches!(answer, Ok(Read::Reply(reply)) if bytes_of(&reply) > REMADE_BYTES_MAX)
+        matches!(answer, Ok(ReadOutcome::Reply(reply)) if bytes_of(&reply) > REMADE_BYTES_MAX)
     }
 
     /// Adds a read to the write batch, before or after the most recent write.
@@ -474,7 +474,7 @@ fn makes_values(spec: &Spec) -> bool {
 
 fn encode(
     out: &mut Vec<u8>,
-    mark: &UserConditions,
+    mark: &AclContext,
     name: Option<&Idempotency>,
     put: impl FnOnce(&mut Vec<u8>),
 ) {

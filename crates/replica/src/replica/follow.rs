@@ -12,7 +12,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::{Answer, Call, Consistency, ErrorCode, OwnedArgs, Reply, Transaction};
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
-use quorate_keyspace::RepeatedRead;
+use quorate_keyspace::BlockingRead;
 
 use crate::commands::read::followers::{BlockedRead, BlockedReadWaker};
 use crate::context::availability::shutting_down;
@@ -31,7 +31,7 @@ enum BlockingReadStage {
 
 /// A blocking read, which its session owns and polls.
 pub struct BlockingStreamRead {
-    read: RepeatedRead,
+    read: BlockingRead,
     number: u64,
     read_waker: Rc<BlockedReadWaker>,
     stage: BlockingReadStage,
@@ -57,7 +57,7 @@ impl BlockingStreamRead {
     /// Starts a blocking read. Returns `None` if `call` is another kind of command, or exceeds the
     /// memory limits for blocked commands.
     pub fn begin(replica: &mut Replica, session: &SharedSession, call: &Call<'_>) -> Option<Self> {
-        let read = RepeatedRead::of(call)?;
+        let read = BlockingRead::of(call)?;
         let keys = read.keys();
         if replica.blocked.refusal(call.args.payload_bytes(), keys.len()).is_some() {
             return None;

@@ -17,7 +17,7 @@ use crate::commands::propose::free_space::GrowthAllowance;
 use crate::commands::propose::trial::{self, TrialContext};
 use crate::commands::read::reads::ReadBatch;
 use crate::commands::scripts::code::LuaCodeRef;
-use crate::commands::scripts::habits::Forecast;
+use crate::commands::scripts::habits::WritePrediction;
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::commands::scripts::{limited, limits};
 use crate::context::effects::FatalError;
@@ -64,10 +64,10 @@ impl Replica {
         }
         let (script, now) = (call.args.at(1), self.now());
         match self.scripts.habits.forecast(script, now) {
-            Forecast::Reads => true,
-            Forecast::Writes => false,
+            WritePrediction::Reads => true,
+            WritePrediction::Writes => false,
             // Try the local state first: a failed rehearsal would cost the client a round trip.
-            Forecast::Unsure => {
+            WritePrediction::Unsure => {
                 let mut part = Vec::new();
                 session.conditions().put(&mut part);
                 entry::put_command(&mut part, call);

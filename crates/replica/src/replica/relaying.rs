@@ -7,7 +7,7 @@ use quorate_consensus::NodeId;
 
 use super::Replica;
 use crate::commands::read::reads::ReadBatch;
-use crate::context::relay::Kind;
+use crate::context::relay::RelayKind;
 use crate::context::service::{Action, CommandClass};
 use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
 use crate::encoding::entry;
@@ -21,13 +21,13 @@ impl Replica {
         let mut has_reads = reads.freshness.poll_timeout(cx);
         if on.service.action(CommandClass::Read) == Action::Relay {
             reads.relay_unreachable(on);
-        } else if on.relay.has(Kind::Read) {
+        } else if on.relay.has(RelayKind::Read) {
             reads.put_back(ReadBatch::recalled(on));
             has_reads = true;
         }
         match role {
             Role::Follower(follower) => {
-                for kind in [Kind::Read, Kind::Renewal] {
+                for kind in [RelayKind::Read, RelayKind::Renewal] {
                     if on.relay.has(kind) {
                         on.send_relayed(kind, follower.leader);
                     }
@@ -41,15 +41,15 @@ impl Replica {
 
     /// Executes a command that a follower has relayed. A node that is not the leader ignores the
     /// command, because the follower sends it again.
-    pub(crate) fn run_relayed(&mut self, from: NodeId, kind: Kind, number: u64, part: &[u8]) {
+    pub(crate) fn run_relayed(&mut self, from: NodeId, kind: RelayKind, number: u64, part: &[u8]) {
         let failure = self.failure();
         let Self { local: on, role: Role::Leader(leader), writes, reads, .. } = self else {
             return;
         };
         let Some(session) = leader.relayed.open(from, kind, number) else { return };
         let is_valid = match kind {
-            Kind::Read => entry::check_passed(part).is_ok(),
-            Kind::Renewal => {
+            RelayKind::Read => entry::check_passed(part).is_ok(),
+            RelayKind::Renewal => {
                 matches!(entry::check_forwarded(part), Ok((1, _))) && entry::is_renewal(part)
             }
         };
@@ -62,16 +62,16 @@ impl Replica {
             return session.refuse(Err(failure));
         }
         let command = match kind {
-            Kind::Read => CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide),
-            Kind::Renewal => CommandKind::Write,
+            RelayKind::Read => CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide),
+            RelayKind::Renewal => CommandKind::Write,
         };
         let StartDecision::Go(reply_handle) = session.enter(command) else {
             unreachable!("the first command of a session does not wait")
         };
         let encode = |out: &mut Vec<u8>| out.extend_from_slice(part);
         match kind {
-            Kind::Read => reads.take_in(on, Consistency::Linearizable, reply_handle, encode),
-            Kind::Renewal => writes.push(|| on.now(), 1, reply_handle, encode),
+            RelayKind::Read => reads.take_in(on, Consistency::Linearizable, reply_handle, encode),
+            RelayKind::Renewal => writes.push(|| on.now(), 1, reply_handle, encode),
         }
     }
 }

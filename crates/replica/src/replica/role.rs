@@ -22,7 +22,7 @@ use crate::commands::write::inbound::{FollowerBatches, LeaderQueue};
 use crate::commands::write::writes::{refuse, send_refusal, triage_inbound};
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
-use crate::context::observer::Activity;
+use crate::context::observer::RoleState;
 use crate::context::relay::RelayedCommands;
 use crate::context::service::ServiceState;
 use crate::encoding::frames::ForwardRefusal;
@@ -173,14 +173,14 @@ impl Replica {
         }
     }
 
-    pub(crate) fn activity(&self) -> Activity {
+    pub(crate) fn activity(&self) -> RoleState {
         match (&self.role, self.next_entry()) {
-            (Role::Leaderless, _) => Activity::Leaderless,
-            (Role::Follower(_), _) => Activity::Following,
-            (_, Some(NextEntry::Draft(_))) => Activity::Draft,
-            (_, Some(NextEntry::Trial(_))) => Activity::Trial,
-            _ if self.writes.in_flight.is_empty() => Activity::Idle,
-            _ => Activity::Replicating,
+            (Role::Leaderless, _) => RoleState::Leaderless,
+            (Role::Follower(_), _) => RoleState::Following,
+            (_, Some(NextEntry::Draft(_))) => RoleState::Draft,
+            (_, Some(NextEntry::Trial(_))) => RoleState::Trial,
+            _ if self.writes.in_flight.is_empty() => RoleState::Idle,
+            _ => RoleState::Replicating,
         }
     }
 

@@ -21,7 +21,7 @@ use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 use self::cluster::Cluster;
 use self::world::{ReplicaFixture, ReplicaSetup};
 use super::*;
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
 use crate::replica::follow::BlockingStreamRead;
 
@@ -195,7 +195,7 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
     world.replica.take_report(world.finished.try_recv().unwrap()).unwrap();
     assert_eq!(world.replica.machine.applied().0 - before.0, 3, "the long entry, and two others");
     assert!(
-        world.replica.timeout(Progress::InFlight) > patience,
+        world.replica.timeout(CommandStage::InFlight) > patience,
         "the others' clients are not given up"
     );
     assert_eq!(longest_step(&mut world), 2);

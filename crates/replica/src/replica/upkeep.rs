@@ -11,7 +11,7 @@ use quorate_consensus::{FatalLogError, Group, NodeId};
 use crate::commands::propose::NextEntry;
 use crate::commands::read::reads::ReadIndexWaiter;
 use crate::context::effects::{FatalError, NodeEffect};
-use crate::context::relay::Kind;
+use crate::context::relay::RelayKind;
 use crate::context::service::{Action, CommandClass, DiskFault, ServiceState};
 use crate::encoding::frames::Frame;
 use crate::replica::Replica;
@@ -186,14 +186,18 @@ impl Replica {
                 on.group.iter_mut().for_each(|group| group.learn_commit(index, term));
             }
             Frame::Watching => on.links.commits.add_watching(from, on.env.clock.now()),
-            Frame::ReadPass { number, part } => self.run_relayed(from, Kind::Read, number, &part),
+            Frame::ReadPass { number, part } => {
+                self.run_relayed(from, RelayKind::Read, number, &part);
+            }
             Frame::ReadPassed { number, index, answer } => {
                 reads.served += 1;
-                on.relay_answered(Kind::Read, number, index, answer);
+                on.relay_answered(RelayKind::Read, number, index, answer);
             }
-            Frame::Renew { number, part } => self.run_relayed(from, Kind::Renewal, number, &part),
+            Frame::Renew { number, part } => {
+                self.run_relayed(from, RelayKind::Renewal, number, &part);
+            }
             Frame::Renewed { number, index, answer } => {
-                on.relay_answered(Kind::Renewal, number, index, answer);
+                on.relay_answered(RelayKind::Renewal, number, index, answer);
             }
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
             Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),

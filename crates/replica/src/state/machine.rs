@@ -14,7 +14,9 @@ use quorate_consensus::{
     Term,
 };
 use quorate_engine::{Background, Engine, EngineError};
-use quorate_keyspace::{Budget, EntryContext, Flush, Keyspace, ListForm, Read, blocked_on};
+use quorate_keyspace::{
+    EntryContext, FlushEvent, Keyspace, ListFormat, ReadBudget, ReadOutcome, blocked_on,
+};
 
 use crate::encoding::entry::{CleanupLimits, Command, Part, PartDecoder};
 use crate::encoding::format::CARRIED_FORMAT;
@@ -62,7 +64,7 @@ pub(crate) enum ApplyOutput {
     /// records all changes.
     Wrote(std::ops::Range<u64>),
     /// The database flushes (FLUSHDB, FLUSHALL) of the request that is answered next.
-    Flushed(Vec<Flush>),
+    Flushed(Vec<FlushEvent>),
     /// The messages of the forwarded request that is answered next. Its client's node publishes
     /// them.
     Published(Vec<Message>),
@@ -660,11 +662,11 @@ impl StateMachine {
             }
             let look = |command: &Command| {
                 let args = reads.parts().args(command);
-                self.keyspace.look(command.db, command.spec, args).map(Read::Reply)
+                self.keyspace.look(command.db, command.spec, args).map(ReadOutcome::Reply)
             };
-            match outcome_of(&part, &Budget::of_an_entry(), ListForm::Ordinary, look)? {
-                Read::Reply(reply) => answers(owner, ApplyOutput::Answer(Ok(reply))),
-                Read::NeedsTimestamp(_) => unreachable!("an entry has its timestamp"),
+            match outcome_of(&part, &ReadBudget::of_an_entry(), ListFormat::Ordinary, look)? {
+                ReadOutcome::Reply(reply) => answers(owner, ApplyOutput::Answer(Ok(reply))),
+                ReadOutcome::NeedsTimestamp(_) => unreachable!("an entry has its timestamp"),
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;
-use quorate_keyspace::{Budget, ListForm, Read, reply_too_large};
+use quorate_keyspace::{ListFormat, ReadBudget, ReadOutcome, reply_too_large};
 
 use crate::encoding::entry::{Command, Part};
 use quorate_keyspace::reply_size::bytes_of;
@@ -12,10 +12,10 @@ use quorate_keyspace::reply_size::bytes_of;
 /// returns its lists in `form`, because the node itself inspects the replies of some transactions.
 pub(crate) fn outcome_of(
     part: &Part,
-    budget: &Budget,
-    form: ListForm,
-    mut read: impl FnMut(&Command) -> Result<Read, EngineError>,
-) -> Result<Read, EngineError> {
+    budget: &ReadBudget,
+    form: ListFormat,
+    mut read: impl FnMut(&Command) -> Result<ReadOutcome, EngineError>,
+) -> Result<ReadOutcome, EngineError> {
     match part {
         Part::Command(command) => budget.with_form(form, || read(command)),
         Part::Transaction { commands, .. } => {
@@ -23,17 +23,17 @@ pub(crate) fn outcome_of(
             let mut bytes = 0;
             for command in commands {
                 if bytes > budget.reply_bytes() {
-                    return Ok(Read::Reply(reply_too_large()));
+                    return Ok(ReadOutcome::Reply(reply_too_large()));
                 }
                 match read(command)? {
-                    Read::Reply(reply) => {
+                    ReadOutcome::Reply(reply) => {
                         bytes += bytes_of(&reply);
                         replies.push(reply);
                     }
-                    waits @ Read::NeedsTimestamp(_) => return Ok(waits),
+                    waits @ ReadOutcome::NeedsTimestamp(_) => return Ok(waits),
                 }
             }
-            Ok(Read::Reply(Reply::Array(replies)))
+            Ok(ReadOutcome::Reply(Reply::Array(replies)))
         }
         _ => Err(EngineError::Io(std::io::Error::other(
             "a read-only request contains a write command",

@@ -24,7 +24,7 @@ use crate::commands::save::{ChangeCounts, SaveStatus};
 use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::DenialReason;
-use crate::diagnostics::sight::{DataCategory, ViewPermissions};
+use crate::diagnostics::sight::{DiagnosticKind, ViewPermissions};
 use crate::session::Session;
 use crate::stats::Stats;
 use crate::words::is;
@@ -569,7 +569,7 @@ fn members(lines: &mut InfoLines, status: &Status) {
 
 /// Writes every metric of the `/metrics` endpoint. The samples of a labelled metric are numbered.
 fn metrics(facts: &InfoData<'_>, lines: &mut InfoLines) {
-    let shows_users = ViewPermissions::of(&facts.session.access).has(DataCategory::Users);
+    let shows_users = ViewPermissions::of(&facts.session.access).has(DiagnosticKind::Users);
     for Metric { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
             if !shows_users && labels.iter().any(|(label, _)| *label == "user") {

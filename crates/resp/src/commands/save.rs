@@ -31,7 +31,8 @@ use crate::words::is;
 /// Stores an RDB stream, which ends with an empty chunk if it is complete. The future must succeed
 /// only once the complete file is durable. An error says why the file was not stored. The second
 /// argument is true if the append-only file must be replaced too.
-pub type StoreDump = Box<dyn Fn(Backup, bool) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
+pub type StoreDumpFn =
+    Box<dyn Fn(Backup, bool) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
 /// The error for BGREWRITEAOF. After a success, a backup script would copy outdated files.
 const NO_REWRITE: &str = "BGREWRITEAOF requires the directive appendonly yes; send BGSAVE and copy \
@@ -44,7 +45,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Describes the files that a node maintains in place of a Redis server.
 pub struct SaveOptions {
     /// Replaces the files.
-    pub store: StoreDump,
+    pub store: StoreDumpFn,
     /// The server that must be able to load the files.
     pub target: Target,
     /// The modification time of the existing RDB file, if there is one.
@@ -141,7 +142,7 @@ impl ChangeCounts {
 
 /// Runs one save at a time.
 pub(crate) struct Saver {
-    store: StoreDump,
+    store: StoreDumpFn,
     target: Target,
     pub(crate) status: Cell<SaveStatus>,
     pub(super) rules: RefCell<SaveRules>,

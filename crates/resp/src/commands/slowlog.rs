@@ -11,7 +11,7 @@ use quorate_api::{Args, Reply};
 use crate::commands::{help, named, number};
 use crate::decode::integer;
 use crate::diagnostics::REDACTED;
-use crate::diagnostics::sight::{DataCategory, ViewPermissions};
+use crate::diagnostics::sight::{DiagnosticKind, ViewPermissions};
 use crate::diagnostics::slow_log::SlowLogEntry;
 use crate::error;
 use crate::session::Session;
@@ -40,7 +40,7 @@ fn slow_entry(view_permissions: ViewPermissions, id: u64, entry: &SlowLogEntry) 
     if !view_permissions.has_arguments_of(spec) && words.len() > 1 {
         words.splice(1.., [Reply::bulk(REDACTED)]);
     }
-    let name = if view_permissions.has(DataCategory::Clients) { name } else { "" };
+    let name = if view_permissions.has(DiagnosticKind::Clients) { name } else { "" };
     let [addr, name] = [view_permissions.addr(addr), name].map(|text| Reply::bulk(text.as_bytes()));
     let words = Reply::Array(words);
     vec![number(id), number(*at_s), number(took.as_micros()), words, addr, name]

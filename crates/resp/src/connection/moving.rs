@@ -12,8 +12,8 @@ use crate::buffers::BufferAccounting;
 use crate::commands::sync::state::SyncOptions;
 use crate::decode::Decoder;
 use crate::fronts::placement::MigrationPolicy;
-use crate::input::{InputBuffer, MigratingInputBuffer};
-use crate::output::MigratingOutputBuffer;
+use crate::input::{InputBuffer, MigratingInput};
+use crate::output::MigratingOutput;
 use crate::registry::ClientInfo;
 use crate::server::PerThreadServer;
 use crate::session::Session;
@@ -26,10 +26,10 @@ pub(crate) struct MigratingConnection {
     /// protocol version and the read consistency.
     pub(crate) profile: Arc<ClientInfo>,
     stream: Box<dyn Stream>,
-    input: MigratingInputBuffer,
+    input: MigratingInput,
     /// The unsent replies and the connection's memory accounting. The replies move too: waiting for
     /// the client to read them could deadlock, because some clients send a whole pipeline first.
-    output: (MigratingOutputBuffer, BufferAccounting),
+    output: (MigratingOutput, BufferAccounting),
     decoder: Decoder,
     spans: Vec<Span>,
     is_at_end: bool,

@@ -26,7 +26,7 @@ pub(crate) const HIDDEN_ADDR: &str = "?:0";
 
 /// A category of information that diagnostics can reveal about the activity of all users.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum DataCategory {
+pub(crate) enum DiagnosticKind {
     /// Key names together with their values, as they appear in command arguments.
     Keys,
     VersionedKeys,
@@ -41,7 +41,7 @@ pub(crate) enum DataCategory {
 }
 
 /// The set of information categories that a user may see, with one bit for each
-/// `DataCategory`.
+/// `DiagnosticKind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ViewPermissions(u16);
 
@@ -52,46 +52,46 @@ impl ViewPermissions {
         };
         let runs = |id, word| may(id, OwnedArgs::new([command::spec(id).name, word, "*"]));
         let kinds = [
-            (DataCategory::Keys, access.reads_all_keys()),
+            (DiagnosticKind::Keys, access.reads_all_keys()),
             (
-                DataCategory::VersionedKeys,
+                DiagnosticKind::VersionedKeys,
                 may(Id::VkvRange, RangeRequest::new(KeyRange::all()).args()),
             ),
-            (DataCategory::Channels, access.hears_all_channels()),
-            (DataCategory::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
-            (DataCategory::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
-            (DataCategory::Clients, runs(Id::Client, "LIST")),
-            (DataCategory::Settings, runs(Id::Config, "GET")),
-            (DataCategory::Functions, runs(Id::Function, "LIST")),
+            (DiagnosticKind::Channels, access.hears_all_channels()),
+            (DiagnosticKind::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
+            (DiagnosticKind::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
+            (DiagnosticKind::Clients, runs(Id::Client, "LIST")),
+            (DiagnosticKind::Settings, runs(Id::Config, "GET")),
+            (DiagnosticKind::Functions, runs(Id::Function, "LIST")),
         ];
         Self(kinds.into_iter().map(|(kind, sees)| u16::from(sees) << kind as u8).sum())
     }
 
-    pub(crate) fn has(self, kind: DataCategory) -> bool {
+    pub(crate) fn has(self, kind: DiagnosticKind) -> bool {
         self.0 & (1 << kind as u8) != 0
     }
 
     /// Returns true if the user may see the arguments of another client's command. Any argument may
     /// be a key or a value.
     pub(crate) fn has_arguments_of(self, spec: &Spec) -> bool {
-        self.has(DataCategory::Keys)
+        self.has(DiagnosticKind::Keys)
             && match (spec.family, spec.id) {
-                (Family::Versioned, _) => self.has(DataCategory::VersionedKeys),
-                (Family::PubSub, _) => self.has(DataCategory::Channels),
-                (_, Id::Acl) => self.has(DataCategory::Users),
+                (Family::Versioned, _) => self.has(DiagnosticKind::VersionedKeys),
+                (Family::PubSub, _) => self.has(DiagnosticKind::Channels),
+                (_, Id::Acl) => self.has(DiagnosticKind::Users),
                 // The viewer must be allowed to see user names too, as CLIENT KILL may name a user.
                 (_, Id::Client | Id::Hello) => {
-                    self.has(DataCategory::Clients) && self.has(DataCategory::Users)
+                    self.has(DiagnosticKind::Clients) && self.has(DiagnosticKind::Users)
                 }
-                (_, Id::Config) => self.has(DataCategory::Settings),
-                (_, Id::Function) => self.has(DataCategory::Functions),
+                (_, Id::Config) => self.has(DiagnosticKind::Settings),
+                (_, Id::Function) => self.has(DiagnosticKind::Functions),
                 _ => true,
             }
     }
 
     /// Returns another client's address, or a placeholder if the user may not see it.
     pub(crate) fn addr(self, addr: &str) -> &str {
-        if self.has(DataCategory::Clients) { addr } else { HIDDEN_ADDR }
+        if self.has(DiagnosticKind::Clients) { addr } else { HIDDEN_ADDR }
     }
 
     /// Redacts the user name in a line of CLIENT LIST, unless the name is the viewer's `own` or the
@@ -99,7 +99,7 @@ impl ViewPermissions {
     pub(crate) fn client_line(self, line: String, own: &[u8]) -> String {
         let Some((before, rest)) = line.split_once(" user=") else { return line };
         let (user, after) = rest.split_once(' ').unwrap_or((rest, ""));
-        if self.has(DataCategory::Users) || user.as_bytes() == own {
+        if self.has(DiagnosticKind::Users) || user.as_bytes() == own {
             return line;
         }
         format!("{before} user=(redacted) {after}")

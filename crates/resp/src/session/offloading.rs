@@ -12,7 +12,7 @@ use crate::encode;
 use crate::replies::ResponseAction;
 use crate::transaction::QueuedTransaction;
 use crate::translated::{self, LcsBudget, ReplyConversion, RewrittenCommand};
-use crate::worker::{Job, Permit};
+use crate::worker::{JobHandle, Permit};
 
 /// The worker thread computes the encoded size of a response that has more items than this.
 const ITEMS_MAX: usize = 32 * 1024;
@@ -28,7 +28,7 @@ pub(crate) type SizedResponse = (Answer, usize);
 
 /// A command that the worker thread is translating into a node command.
 pub(crate) struct CommandRewriteJob {
-    job: Job<(OwnedArgs, Result<RewrittenCommand, Reply>)>,
+    job: JobHandle<(OwnedArgs, Result<RewrittenCommand, Reply>)>,
     spec: &'static Spec,
     of: CommandStatsIndex,
     muted: bool,
@@ -104,7 +104,7 @@ impl Session {
         }
     }
 
-    fn prepare(&mut self, mut reply: Reply) -> Job<SizedResponse> {
+    fn prepare(&mut self, mut reply: Reply) -> JobHandle<SizedResponse> {
         let (whole, each) = match self.replies.next_other() {
             Some(ResponseAction::Translated { finish, .. }) => (finish.take(), Vec::new()),
             Some(ResponseAction::Multi { splice, .. }) => {

@@ -2,7 +2,7 @@
 //! Redis.
 
 use quorate_api::{Args, CommandId, Kind, OwnedArgs, Reply, command};
-use quorate_rdb::{Field, Piece, words};
+use quorate_rdb::{Field, ValuePiece, words};
 
 use super::{ReplyConversion, RewrittenCommand};
 
@@ -24,19 +24,19 @@ pub(super) fn reply(value: &Reply) -> Reply {
 }
 
 /// Converts the node's reply to KV.CONTENT into the pieces of a DUMP payload.
-fn pieces(content: &Reply) -> Option<Vec<Piece>> {
+fn pieces(content: &Reply) -> Option<Vec<ValuePiece>> {
     let all = |replies: &[Reply]| replies.iter().map(bytes).collect::<Option<_>>();
     let piece = match content {
-        Reply::Bulk(value) => Piece::String(value.to_vec()),
+        Reply::Bulk(value) => ValuePiece::String(value.to_vec()),
         Reply::Array(elements) => match elements.split_first() {
             Some((Reply::Simple(kind), words)) => return named(kind.as_bytes(), words),
-            _ => Piece::List(all(elements)?),
+            _ => ValuePiece::List(all(elements)?),
         },
-        Reply::Set(members) => Piece::Set(all(members)?),
+        Reply::Set(members) => ValuePiece::Set(all(members)?),
         Reply::Map(pairs) if matches!(pairs.first(), Some((_, Reply::Double(_)))) => {
-            Piece::Zset(pairs.iter().map(member).collect::<Option<_>>()?)
+            ValuePiece::Zset(pairs.iter().map(member).collect::<Option<_>>()?)
         }
-        Reply::Map(pairs) => Piece::Hash(pairs.iter().map(field).collect::<Option<_>>()?),
+        Reply::Map(pairs) => ValuePiece::Hash(pairs.iter().map(field).collect::<Option<_>>()?),
         _ => return None,
     };
     Some(vec![piece])
@@ -44,7 +44,7 @@ fn pieces(content: &Reply) -> Option<Vec<Piece>> {
 
 /// Decodes a stream or a JSON document, which KV.CONTENT returns as a type name followed by
 /// `words`.
-fn named(kind: &[u8], words: &[Reply]) -> Option<Vec<Piece>> {
+fn named(kind: &[u8], words: &[Reply]) -> Option<Vec<ValuePiece>> {
     // A reply that is not a bulk string becomes an empty word, which the decoder rejects.
     let mut words = words.iter().map(|word| bulk(word).unwrap_or_default());
     match Kind::from_name(kind)? {

@@ -3,7 +3,7 @@
 
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId, ErrorCode, Kind, OwnedArgs, Reply, command, stream_fields};
-use quorate_rdb::{Cause, Dump, Piece, words};
+use quorate_rdb::{Cause, DumpReader, ValuePiece, words};
 
 use super::{ReplyConversion, RewrittenCommand};
 use crate::decode::integer;
@@ -55,10 +55,10 @@ fn options(args: Args<'_>) -> Result<RestoreOptions, Reply> {
 }
 
 /// The decoded value of a payload, in the form that the node command requires.
-enum DecodedDumpPayload {
+enum DumpPayload {
     /// The value's decoded pieces (a string, or batches of elements), which are written with SET or
     /// KV.RESTORE.
-    Pieces(Vec<Piece>),
+    Pieces(Vec<ValuePiece>),
     /// The value's pieces (batches of elements), each packed into one argument of KV.LOAD.
     Packed(Vec<Vec<u8>>),
 }
@@ -108,13 +108,13 @@ fn write(
     key: &[u8],
     ttl: &str,
     options: &RestoreOptions,
-    value: &DecodedDumpPayload,
+    value: &DumpPayload,
 ) -> Result<RewrittenCommand, Reply> {
     let mut unpacked = Vec::new();
     let (id, elements) = match value {
-        DecodedDumpPayload::Packed(pieces) => (CommandId::KvLoad, pieces),
-        DecodedDumpPayload::Pieces(pieces) => {
-            if let [Piece::String(value)] = pieces.as_slice() {
+        DumpPayload::Packed(pieces) => (CommandId::KvLoad, pieces),
+        DumpPayload::Pieces(pieces) => {
+            if let [ValuePiece::String(value)] = pieces.as_slice() {
                 return Ok(set(key, ttl, options, value));
             }
             words::of(pieces, &mut |word| unpacked.push(word.to_vec()));
@@ -150,9 +150,9 @@ fn set(key: &[u8], ttl: &str, options: &RestoreOptions, value: &[u8]) -> Rewritt
 }
 
 /// Decodes a payload within size limits, because a short payload can decompress to a huge value.
-fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedDumpPayload, Reply> {
+fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DumpPayload, Reply> {
     let mut dump =
-        Dump::within(payload, UNPACKED_BYTES_MAX).map_err(|error| refusal(&error.cause))?;
+        DumpReader::within(payload, UNPACKED_BYTES_MAX).map_err(|error| refusal(&error.cause))?;
     let is_document = dump.kind() == quorate_rdb::Kind::Json;
     let next = || dump.next_piece().map_err(|error| refusal(&error.cause)).transpose();
     let mut rest = std::iter::from_fn(next);
@@ -162,7 +162,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedDumpPayl
         }
         // Submit a document as KV.LOAD. Validating a large document takes long, and only KV.LOAD
         // has a work budget for that validation, whereas KV.RESTORE has none.
-        return packed(rest).map(DecodedDumpPayload::Packed);
+        return packed(rest).map(DumpPayload::Packed);
     }
     let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
     let mut format = Some(format);
@@ -179,18 +179,18 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedDumpPayl
         if pieces.len() > FEW_PIECES
             && format.take().is_some_and(|it| it() >= command::spec(CommandId::KvLoad).format)
         {
-            return packed(pieces.into_iter().map(Ok).chain(rest)).map(DecodedDumpPayload::Packed);
+            return packed(pieces.into_iter().map(Ok).chain(rest)).map(DumpPayload::Packed);
         }
     }
     // KV.RESTORE requires a stream's consumer groups last, sorted by name.
     pieces.sort_by_cached_key(|piece| match piece {
-        Piece::Group(group) => Some(group.name.clone()),
+        ValuePiece::Group(group) => Some(group.name.clone()),
         _ => None,
     });
-    Ok(DecodedDumpPayload::Pieces(pieces))
+    Ok(DumpPayload::Pieces(pieces))
 }
 
-fn packed(pieces: impl Iterator<Item = Result<Piece, Reply>>) -> Result<Vec<Vec<u8>>, Reply> {
+fn packed(pieces: impl Iterator<Item = Result<ValuePiece, Reply>>) -> Result<Vec<Vec<u8>>, Reply> {
     // The overhead per piece, which covers the encoded length of its argument.
     const PIECE_BYTES: usize = 16;
     let (mut all, mut bytes) = (Vec::new(), 0);

@@ -501,7 +501,7 @@ fn large_dumps_restores_and_lists_are_left_to_the_worker_and_keep_their_order() 
 #[test]
 fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_transaction_or_a_pipeline() {
     let (mut world, link) = world();
-    let payload = |bytes| quorate_rdb::dump(&[quorate_rdb::Piece::String(vec![b'x'; bytes])]);
+    let payload = |bytes| quorate_rdb::dump(&[quorate_rdb::ValuePiece::String(vec![b'x'; bytes])]);
     let [restore, long] =
         [1000, 4000].map(|bytes| encode(&[b"RESTORE", b"to", b"0", &payload(bytes), b"REPLACE"]));
     assert_eq!((world.send(link, &restore), world.jobs), (b"+OK\r\n".to_vec(), 0));

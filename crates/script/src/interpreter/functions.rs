@@ -61,7 +61,7 @@ impl fmt::Debug for CompiledLibraries {
 
 /// A function to call.
 #[derive(Clone, Copy, Debug)]
-pub struct Callee<'a> {
+pub struct FunctionRef<'a> {
     /// The name under which the function was registered.
     pub name: &'a [u8],
     /// The SHA-1 of its library's code.
@@ -87,7 +87,7 @@ impl<H: Host> Session<'_, H> {
     /// if that is not compiled yet.
     pub fn call(
         &mut self,
-        callee: Callee<'_>,
+        callee: FunctionRef<'_>,
         code: impl FnOnce() -> Result<Bytes, StopReason>,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         args: impl IntoIterator<Item: AsRef<[u8]>>,
@@ -147,7 +147,7 @@ impl Vm {
     /// Returns a library's callbacks by name, in the state that they have right after loading.
     fn callbacks(
         &mut self,
-        callee: Callee<'_>,
+        callee: FunctionRef<'_>,
         code: impl FnOnce() -> Result<Bytes, StopReason>,
         call: &Function,
     ) -> Result<Table, RunError> {

@@ -7,7 +7,7 @@ use mlua::{IntoLua, Lua, Table, Value};
 use super::settings::{DEPTH_MAX, Settings};
 use super::{Cjson, null};
 use crate::failure::RaisedError;
-use crate::meter::{Meter, VALUE_STEPS};
+use crate::meter::{ResourceMeter, VALUE_STEPS};
 use crate::number::leading;
 use crate::run::RunState;
 
@@ -288,7 +288,7 @@ enum Key<'a> {
 }
 
 impl OpenContainer<'_> {
-    fn set(&self, meter: &Meter, value: impl IntoLua) -> mlua::Result<()> {
+    fn set(&self, meter: &ResourceMeter, value: impl IntoLua) -> mlua::Result<()> {
         match &self.key {
             Key::Position(position) => self.table.raw_set(*position, value),
             Key::Name(name) => self.table.raw_set(meter.text(name), value),

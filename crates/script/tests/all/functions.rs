@@ -4,7 +4,9 @@
 use bytes::Bytes;
 use quorate_api::functions::{Library, too_large};
 use quorate_api::{Reply, ReplyError};
-use quorate_script::{Callee, CompiledLibraries, Interpreter, Limits, QUESTION_STEPS, StopReason};
+use quorate_script::{
+    CompiledLibraries, FunctionRef, Interpreter, Limits, QUESTION_STEPS, StopReason,
+};
 
 use crate::support::{MockHost, show};
 
@@ -31,7 +33,7 @@ impl Node {
 
     /// Calls the function `f`. Fetching the library's code fails as if the code were only on disk.
     fn try_call(&mut self, library: &Library) -> Result<Reply, StopReason> {
-        let callee = Callee { name: b"f", sha: &library.sha, compiled: &self.compiled };
+        let callee = FunctionRef { name: b"f", sha: &library.sha, compiled: &self.compiled };
         let code = || Err(StopReason::Cold);
         self.lua.session(|lua| lua.call(callee, code, ["key"], ["arg"], &mut self.keys).0)
     }
@@ -91,7 +93,7 @@ fn a_vm_needs_the_code_only_if_no_other_has_compiled_it() {
     assert_eq!(Node { compiled: node.compiled, ..Node::new() }.call(&library), "1");
     let mut restarted = Node::new();
     assert_eq!(restarted.try_call(&library), Err(StopReason::Cold));
-    let callee = Callee { name: b"f", sha: &library.sha, compiled: &restarted.compiled };
+    let callee = FunctionRef { name: b"f", sha: &library.sha, compiled: &restarted.compiled };
     let code = || Ok(library.code.clone());
     let (ran, _) =
         restarted.lua.session(|lua| lua.call(callee, code, [""], [""], MockHost::default()));

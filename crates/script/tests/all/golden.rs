@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use quorate_api::Reply;
-use quorate_script::{Callee, CompiledLibraries, Interpreter, Limits};
+use quorate_script::{CompiledLibraries, FunctionRef, Interpreter, Limits};
 
 use crate::redis;
 use crate::support::{MockHost, show};
@@ -68,7 +68,7 @@ fn libraries_register_and_fail_as_in_redis() {
         let here =
             machine.session(|lua| match lua.load(&code, &compiled, MockHost::default()).0? {
                 Ok(library) => {
-                    let callee = Callee { name: b"f", sha: &library.sha, compiled: &compiled };
+                    let callee = FunctionRef { name: b"f", sha: &library.sha, compiled: &compiled };
                     lua.call(callee, || Ok(library.code), ["key"], ["arg"], MockHost::default()).0
                 }
                 Err(error) => Ok(Reply::Error(error)),

@@ -3,7 +3,7 @@
 use crate::arguments::{Arguments, bad_value, unsupported_option};
 use crate::error::{Error, check_limit, quote};
 use crate::limits::DIMENSION_MAX;
-use crate::{Algorithm, Element, Metric, Storage, TagOptions, VectorOptions};
+use crate::{Algorithm, ElementType, KeyType, Metric, TagOptions, VectorOptions};
 
 /// A field of a schema.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,7 +62,7 @@ impl Field {
     pub(super) fn parse(
         position: usize,
         identifier: &[u8],
-        storage: Storage,
+        storage: KeyType,
         arguments: &mut Arguments<'_>,
     ) -> Result<Self, Error> {
         let name = if arguments.accept("AS") { arguments.value("AS")? } else { identifier };
@@ -92,7 +92,7 @@ impl Field {
     /// Parses one option. Returns false if the next argument is not an option of this field.
     fn parse_option(
         &mut self,
-        storage: Storage,
+        storage: KeyType,
         arguments: &mut Arguments<'_>,
     ) -> Result<bool, Error> {
         let holds_strings = matches!(self.kind, FieldKind::Tag(_) | FieldKind::Text { .. });
@@ -119,7 +119,7 @@ impl Field {
             _ if holds_strings && arguments.accept("WITHSUFFIXTRIE") => self.suffix_trie = true,
             _ if arguments.accept("NOINDEX") => self.no_index = true,
             _ if arguments.accept("SORTABLE") => {
-                if arguments.accept("UNF") || storage == Storage::Json {
+                if arguments.accept("UNF") || storage == KeyType::Json {
                     self.sortable = Sortable::Unnormalized;
                 } else {
                     self.sortable = Sortable::Normalized;
@@ -133,14 +133,14 @@ impl Field {
 
 fn parse_kind(
     name: &[u8],
-    storage: Storage,
+    storage: KeyType,
     arguments: &mut Arguments<'_>,
 ) -> Result<FieldKind, Error> {
     const REMEDY: &str = "use TAG, NUMERIC, TEXT or VECTOR";
     let kind = arguments.next().unwrap_or_default();
     match kind.to_ascii_uppercase().as_slice() {
         b"TAG" => {
-            let separator = if storage == Storage::Hash { Some(b',') } else { None };
+            let separator = if storage == KeyType::Hash { Some(b',') } else { None };
             Ok(FieldKind::Tag(TagOptions { separator, case_sensitive: false }))
         }
         b"NUMERIC" => Ok(FieldKind::Numeric),
@@ -168,8 +168,8 @@ fn parse_vector(arguments: &mut Arguments<'_>) -> Result<VectorOptions, Error> {
     let mut dimension = 0;
     while let Some(name) = attributes.next() {
         match name.to_ascii_uppercase().as_slice() {
-            b"TYPE" if attributes.accept("FLOAT32") => element = Some(Element::Float32),
-            b"TYPE" if attributes.accept("FLOAT64") => element = Some(Element::Float64),
+            b"TYPE" if attributes.accept("FLOAT32") => element = Some(ElementType::Float32),
+            b"TYPE" if attributes.accept("FLOAT64") => element = Some(ElementType::Float64),
             b"TYPE" => {
                 let feature = format!("the vector type {}", quote(attributes.value("TYPE")?));
                 return Err(Error::unsupported(&feature, "use FLOAT32 or FLOAT64"));

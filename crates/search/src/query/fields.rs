@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::parser::{Parsed, Parser};
+use super::parser::{ParsedClause, Parser};
 use super::scanner::unescape;
 use super::words::empty_not_indexed;
 use super::{Affix, Clause, TagSet};
@@ -11,7 +11,7 @@ use crate::folding::fold;
 use crate::{Field, FieldKind, TagOptions};
 
 impl<'a> Parser<'a, '_> {
-    pub(super) fn field_clause(&mut self) -> Parsed<'a> {
+    pub(super) fn field_clause(&mut self) -> ParsedClause<'a> {
         self.scanner.expect("@")?;
         let field = self.field()?;
         let mut fields = vec![field];
@@ -57,7 +57,7 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    pub(super) fn missing(&mut self) -> Parsed<'a> {
+    pub(super) fn missing(&mut self) -> ParsedClause<'a> {
         self.require_dialect_2("ismissing")?;
         self.scanner.expect("(")?;
         self.scanner.expect("@")?;
@@ -72,7 +72,7 @@ impl<'a> Parser<'a, '_> {
         Ok(Some(Clause::Missing(field)))
     }
 
-    fn tags(&mut self, field: &'a Field) -> Parsed<'a> {
+    fn tags(&mut self, field: &'a Field) -> ParsedClause<'a> {
         let FieldKind::Tag(options) = field.kind else {
             return Err(wrong_type(field, "TAG"));
         };

@@ -4,14 +4,14 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 use super::Clause;
 use super::fields::wrong_type;
-use super::parser::{Parsed, Parser};
+use super::parser::{ParsedClause, Parser};
 use super::scanner::number_bytes;
 use crate::arguments::{bad_value, number};
 use crate::{Error, Field, FieldKind};
 
 impl<'a> Parser<'a, '_> {
     /// Parses the operator and the number of a comparison such as `@count>=2`.
-    pub(super) fn comparison(&mut self, field: &'a Field) -> Parsed<'a> {
+    pub(super) fn comparison(&mut self, field: &'a Field) -> ParsedClause<'a> {
         self.require_dialect_2("a comparison operator")?;
         if field.kind != FieldKind::Numeric {
             return Err(wrong_type(field, "NUMERIC"));
@@ -56,7 +56,7 @@ impl<'a> Parser<'a, '_> {
         Ok(Clause::Range(field, (bound(min)?, bound(max)?)))
     }
 
-    pub(super) fn range(&mut self, field: &'a Field) -> Parsed<'a> {
+    pub(super) fn range(&mut self, field: &'a Field) -> ParsedClause<'a> {
         let min = self.bound()?;
         self.scanner.skip_to_operand();
         let max = if self.scanner.rest.starts_with(b"]") && matches!(min, Included(_)) {

@@ -20,7 +20,7 @@ use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX, QUERY_ITEMS_MAX};
 use crate::{Definition, Field, text};
 
 /// A parsed clause, or `None` if it contains only stop words. Operators ignore such a clause.
-pub(super) type Parsed<'a> = Result<Option<Clause<'a>>, Error>;
+pub(super) type ParsedClause<'a> = Result<Option<Clause<'a>>, Error>;
 
 /// Borrows the definition for `'a`, and the arguments of the command for `'q`.
 pub(super) struct Parser<'a, 'q> {
@@ -100,7 +100,7 @@ pub(super) fn combine<'a>(
 }
 
 impl<'a, 'q> Parser<'a, 'q> {
-    fn filter(&mut self) -> Parsed<'a> {
+    fn filter(&mut self) -> ParsedClause<'a> {
         if self.scanner.peek().is_none() {
             return Ok(None);
         }
@@ -123,7 +123,7 @@ impl<'a, 'q> Parser<'a, 'q> {
         Ok(Some(Clause::And(Vec::new())))
     }
 
-    pub(super) fn union(&mut self) -> Parsed<'a> {
+    pub(super) fn union(&mut self) -> ParsedClause<'a> {
         let mut alternatives = Vec::new();
         let mut operands = Vec::new();
         let mut operand_count = 0;
@@ -161,7 +161,7 @@ impl<'a, 'q> Parser<'a, 'q> {
         Ok(combine(alternatives, Clause::Or))
     }
 
-    pub(super) fn operand(&mut self) -> Parsed<'a> {
+    pub(super) fn operand(&mut self) -> ParsedClause<'a> {
         self.count_item()?;
         self.depth += 1;
         check_limit(self.depth, "the nesting depth of the query", QUERY_DEPTH_MAX)?;
@@ -188,14 +188,14 @@ impl<'a, 'q> Parser<'a, 'q> {
         Ok(clause)
     }
 
-    fn group(&mut self) -> Parsed<'a> {
+    fn group(&mut self) -> ParsedClause<'a> {
         self.scanner.expect("(")?;
         let clause = self.union()?;
         self.scanner.expect(")")?;
         Ok(clause)
     }
 
-    fn negation(&mut self) -> Parsed<'a> {
+    fn negation(&mut self) -> ParsedClause<'a> {
         self.scanner.expect("-")?;
         // Redis reads `-inf` as a number, even at the start of `-info`, unless a space intervenes.
         if self.scanner.rest.get(..3).is_some_and(|start| start.eq_ignore_ascii_case(b"inf")) {

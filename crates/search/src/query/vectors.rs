@@ -1,7 +1,7 @@
 //! Parses KNN and VECTOR_RANGE, and their attributes.
 
 use super::fields::wrong_type;
-use super::parser::{Parsed, Parser};
+use super::parser::{ParsedClause, Parser};
 use super::scanner::unescape;
 use super::{Clause, Knn};
 use crate::arguments::{bad_value, integer, number, unsupported_option};
@@ -39,7 +39,7 @@ impl<'a> Parser<'a, '_> {
     }
 
     /// Parses `VECTOR_RANGE radius $vector]`.
-    pub(super) fn vector_range(&mut self, field: &'a Field) -> Parsed<'a> {
+    pub(super) fn vector_range(&mut self, field: &'a Field) -> ParsedClause<'a> {
         self.require_dialect_2("VECTOR_RANGE")?;
         if !self.scanner.accept_keyword("VECTOR_RANGE") {
             return Err(self.scanner.expected("VECTOR_RANGE"));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::parser::{Parsed, Parser, combine};
+use super::parser::{ParsedClause, Parser, combine};
 use super::scanner::{Scanner, unescape};
 use super::{Affix, Clause, Dialect, TextPattern};
 use crate::folding::fold_word;
@@ -10,7 +10,7 @@ use crate::{Error, Field, text};
 
 impl<'a> Parser<'a, '_> {
     /// Parses the operand of a text field modifier, which searches only `fields`.
-    pub(super) fn scoped(&mut self, fields: Vec<&'a Field>) -> Parsed<'a> {
+    pub(super) fn scoped(&mut self, fields: Vec<&'a Field>) -> ParsedClause<'a> {
         self.scope = Some(fields.into());
         self.scanner.skips_apostrophes = self.dialect == Dialect::One;
         if self.dialect == Dialect::One && is_union_of_words(self.scanner) {
@@ -51,7 +51,7 @@ impl<'a> Parser<'a, '_> {
 
     /// Parses a word. An apostrophe splits a word in a document, so `l'été` requires both of its
     /// parts. The possessive `'s` is omitted, so that `men's` also finds `men`.
-    pub(super) fn word(&mut self) -> Parsed<'a> {
+    pub(super) fn word(&mut self) -> ParsedClause<'a> {
         let mut parts = Vec::from_iter(self.part_of_word()?);
         while self.scanner.accept_inner_apostrophe() {
             self.count_item()?;
@@ -67,7 +67,7 @@ impl<'a> Parser<'a, '_> {
     }
 
     /// Parses a term. Typographic punctuation splits the term as it splits the words of a document.
-    fn part_of_word(&mut self) -> Parsed<'a> {
+    fn part_of_word(&mut self) -> ParsedClause<'a> {
         let is_literal = self.at_word();
         let (affix, term) = self.pattern()?;
         if term.is_empty() && affix.is_none() {
@@ -119,7 +119,7 @@ impl<'a> Parser<'a, '_> {
         Ok(string.to_vec())
     }
 
-    pub(super) fn phrase(&mut self) -> Parsed<'a> {
+    pub(super) fn phrase(&mut self) -> ParsedClause<'a> {
         let phrase = match self.scanner.single_quoted() {
             Some(phrase) => fold_word(phrase),
             None => fold_word(&self.quoted()?),
@@ -158,7 +158,7 @@ impl<'a> Parser<'a, '_> {
         scanner.peek().is_none()
     }
 
-    fn text_clause(&self, pattern: TextPattern) -> Parsed<'a> {
+    fn text_clause(&self, pattern: TextPattern) -> ParsedClause<'a> {
         let fields = self.scope.as_ref().unwrap_or(&self.text_fields);
         if matches!(pattern, TextPattern::Empty) && !fields.iter().any(|field| field.index_empty) {
             return Err(empty_not_indexed());

@@ -4,8 +4,8 @@ use super::{Pairs, Random, SCHEMA, collector, define, hash, matches, parse, run,
 use crate::sketch::{self, QuerySketch};
 use crate::vector::QueryVector;
 use crate::{
-    Algorithm, Document, Element, Error, ErrorKind, Field, Interrupt, Metric, Search, TermFormat,
-    Value, Values, VectorOptions, WorkBudget, terms,
+    Algorithm, Document, ElementType, Error, ErrorKind, Field, Interrupt, Metric, SearchRequest,
+    TermFormat, Value, Values, VectorOptions, WorkBudget, terms,
 };
 
 #[test]
@@ -37,7 +37,7 @@ fn distances_equal_their_definitions_for_every_block_remainder_and_unaligned_inp
             (Metric::InnerProduct, 1.0 - product),
             (Metric::Cosine, 1.0 - product / (dot(&left, &left) * dot(&right, &right)).sqrt()),
         ] {
-            for element in [Element::Float32, Element::Float64] {
+            for element in [ElementType::Float32, ElementType::Float64] {
                 let dimension = left.len();
                 let options =
                     VectorOptions { algorithm: Algorithm::Flat, element, dimension, metric };
@@ -103,7 +103,7 @@ fn a_sketch_never_overestimates_a_distance_and_is_close_to_it() {
     let mut bounded = 0;
     for _ in 0..3000 {
         let dimension = [1, 2, 3, 63, 64, 65, 200][random.below(7)];
-        let element = [Element::Float32, Element::Float64][random.below(2)];
+        let element = [ElementType::Float32, ElementType::Float64][random.below(2)];
         let metric = [Metric::L2, Metric::InnerProduct, Metric::Cosine][random.below(3)];
         let options = VectorOptions { algorithm: Algorithm::Flat, element, dimension, metric };
         let [query, stored] = [(); 2].map(|()| {
@@ -139,8 +139,8 @@ fn text_is_not_read_if_a_tag_excludes_the_document() {
 #[test]
 fn the_cosine_distance_does_not_depend_on_the_magnitudes() {
     for (name, element, scales) in [
-        ("FLOAT32", Element::Float32, [1.0, 1e-30, 1e-22, 1e19, 1e30]),
-        ("FLOAT64", Element::Float64, [1.0, 1e-300, 1e-100, 1e100, 1e300]),
+        ("FLOAT32", ElementType::Float32, [1.0, 1e-30, 1e-22, 1e19, 1e30]),
+        ("FLOAT64", ElementType::Float64, [1.0, 1e-300, 1e-100, 1e100, 1e300]),
     ] {
         let schema = format!("SCHEMA v VECTOR FLAT 6 TYPE {name} DIM 2 DISTANCE_METRIC COSINE");
         let definition = define(&schema).unwrap();
@@ -153,7 +153,8 @@ fn the_cosine_distance_does_not_depend_on_the_magnitudes() {
             element.encode(0.0, &mut vector);
             let arguments: [&[u8]; 7] =
                 [b"*=>[KNN 5 @v $v]", b"DIALECT", b"2", b"PARAMS", b"2", b"v", &vector];
-            let rows = run(&Search::parse(&definition, &arguments).unwrap(), &documents).rows;
+            let rows =
+                run(&SearchRequest::parse(&definition, &arguments).unwrap(), &documents).rows;
             assert_eq!(rows.len(), documents.len());
             for row in rows {
                 assert!((row.distance.unwrap() - 0.4).abs() < 1e-6, "{name} {scale:e}: {row:?}");
@@ -163,9 +164,9 @@ fn the_cosine_distance_does_not_depend_on_the_magnitudes() {
 }
 
 /// A document whose paths exceed the caller's budget.
-struct Interrupted;
+struct OverBudgetDocument;
 
-impl Document for Interrupted {
+impl Document for OverBudgetDocument {
     fn values(&self, _: &Field) -> Result<Values<'_>, Error> {
         Err(Error::new(ErrorKind::Budget, "interrupted".to_owned()))
     }
@@ -176,9 +177,10 @@ fn a_failed_lookup_is_an_error_rather_than_a_missing_field() {
     let definition = define(&format!("{SCHEMA} INDEXMISSING")).unwrap();
     for query in ["*", "word", "@g:{x}", "@n:[0 1]", "-ismissing(@v)", "@v:[VECTOR_RANGE 1 $v]"] {
         let search = parse(&definition, query, "PARAMS 2 v <1> DIALECT 2").unwrap();
-        let offered = collector(&search).offer(b"key", &Interrupted, &mut unlimited());
+        let offered = collector(&search).offer(b"key", &OverBudgetDocument, &mut unlimited());
         assert_eq!(offered.unwrap_err().to_string(), "interrupted", "{query}");
     }
-    let error = terms(&definition, &Interrupted, TermFormat::Six, &mut unlimited()).unwrap_err();
+    let error =
+        terms(&definition, &OverBudgetDocument, TermFormat::Six, &mut unlimited()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Budget);
 }

@@ -1,11 +1,11 @@
 //! Compares results with those recorded from Redis Stack 7.4. `golden.txt` describes its format.
 
 use super::{Pairs, decode, define, parse, run};
-use crate::{Results, Storage, Value};
+use crate::{KeyType, Results, Value};
 
-fn value(storage: Storage, bytes: &[u8]) -> Value<'_> {
+fn value(storage: KeyType, bytes: &[u8]) -> Value<'_> {
     match bytes {
-        _ if storage == Storage::Hash => Value::Bytes(bytes),
+        _ if storage == KeyType::Hash => Value::Bytes(bytes),
         [b'"', string @ .., b'"'] => Value::String(string),
         b"true" | b"false" => Value::Boolean(bytes == b"true"),
         b"null" => Value::Null,

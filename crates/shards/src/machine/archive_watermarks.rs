@@ -24,10 +24,10 @@ use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_api::{Api as _, Status};
 use quorate_env::Mono;
-use quorate_node::shards::{ArchiveRow, Table};
+use quorate_node::shards::{ArchiveProgress, StatusTable};
 use tokio::sync::oneshot;
 
-use super::Machine;
+use super::ShardHost;
 use crate::member::{Member, REPORT_EVERY};
 
 /// The maximum number of watermark uploads per archive interval.
@@ -43,7 +43,7 @@ pub(super) struct ArchiveWatermarks {
     schedule: Option<Schedule>,
     /// The archive progress of each group, including the root group, whose local member knows the
     /// last archived entry.
-    groups: BTreeMap<ShardId, Group>,
+    groups: BTreeMap<ShardId, GroupProgress>,
     /// The most recently uploaded watermarks, indexed by shard ID. Index 0 is the root group.
     stored: Vec<RecoveryPoint>,
     /// When this node last attempted to upload the watermarks.
@@ -53,8 +53,8 @@ pub(super) struct ArchiveWatermarks {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Group {
-    row: ArchiveRow,
+struct GroupProgress {
+    row: ArchiveProgress,
     /// The group's next watermark. Its timestamp becomes valid once all client writes up to its log
     /// index have been archived.
     pending: Option<RecoveryPoint>,
@@ -64,7 +64,7 @@ fn archive_of(status: &Status) -> Option<&ArchiveStatus> {
     status.backup.as_ref()?.archive.as_ref()
 }
 
-impl Machine {
+impl ShardHost {
     /// Periodically advances and uploads the archive watermarks, until the node shuts down.
     pub(super) async fn maintain_watermarks(self) {
         while !self.0.is_draining.get() {
@@ -140,7 +140,7 @@ impl Machine {
     }
 
     /// Returns the maximum, over all local and remote groups, of the timestamp that `time` selects.
-    fn latest_timestamp(&self, time: impl Fn(&ArchiveRow) -> u64) -> u64 {
+    fn latest_timestamp(&self, time: impl Fn(&ArchiveProgress) -> u64) -> u64 {
         let watermarks = self.0.watermarks.borrow();
         let table = self.root().table();
         let own = watermarks.groups.values().map(|group| &group.row);
@@ -273,19 +273,19 @@ impl Machine {
 impl ArchiveWatermarks {
     /// Returns the archive progress of `shard` for this node's status report. `status` describes
     /// the shard's local member.
-    pub(super) fn row(&self, shard: ShardId, status: &Status) -> ArchiveRow {
+    pub(super) fn row(&self, shard: ShardId, status: &Status) -> ArchiveProgress {
         let from = archive_of(status).and_then(|archive| archive.restorable).map(|span| span.0);
         let mut row = self.groups.get(&shard).map(|group| group.row).unwrap_or_default();
         if archive_of(status).is_some_and(|archive| archive.is_overdue) {
             row.end.index = status.applied;
         }
-        ArchiveRow { from_ms: from.map_or(0, |from| from.at_ms), ..row }
+        ArchiveProgress { from_ms: from.map_or(0, |from| from.at_ms), ..row }
     }
 
     /// Extends the root group's archive status in `status` to cover all shards. A remote shard
     /// affects only the restorable time range: its own members raise its alarms, or the root group
     /// does if the shard is not archived.
-    pub(super) fn merge_into_status(&self, status: &mut Status, table: &Table) {
+    pub(super) fn merge_into_status(&self, status: &mut Status, table: &StatusTable) {
         let Some(total) = status.backup.as_mut().and_then(|backup| backup.archive.as_mut()) else {
             return;
         };

@@ -16,12 +16,13 @@ use quorate_api::{Backup, Consistency, Error};
 use quorate_keyspace::snapshot::DatabaseCounts;
 use quorate_node::Node;
 use quorate_node::backup::{
-    CENSUS_FORMAT, Contents, FrozenPart, OwnedKeys, Part, Reader, put_census, read_census,
+    CENSUS_FORMAT, ConsumerKind, FrozenGroupView, OwnedKeys, ShardSummary, TableOfContents,
+    put_census, read_census,
 };
 use quorate_node::shards::links::{DecodeError, WireReader as Decoder, put_varint};
 use tokio::sync::{mpsc, oneshot};
 
-use super::Machine;
+use super::ShardHost;
 use super::requests::{ChunkReceiver, ChunkSender, ShardRequest};
 use crate::member::REPORT_EVERY;
 
@@ -74,8 +75,9 @@ impl PartRequest {
             let (holding, mut file) = node.export_part(export, self.consistency).await?;
             (holding, file.pieces.recv().await.ok_or_else(stopped)??, file.pieces)
         } else {
-            let reader = if self.is_remote { Reader::Machine } else { Reader::Schedule };
-            let FrozenPart { part, census, holding, pieces, .. } =
+            let reader =
+                if self.is_remote { ConsumerKind::Machine } else { ConsumerKind::Schedule };
+            let FrozenGroupView { part, census, holding, pieces, .. } =
                 node.freeze(self.consistency, reader).await?;
             (holding, encode_part(part, &census), pieces)
         };
@@ -92,7 +94,7 @@ impl PartRequest {
 }
 
 /// Encodes a shard's entry in the table of contents.
-fn encode_part(Part { state, keys }: Part, census: &[DatabaseCounts]) -> Bytes {
+fn encode_part(ShardSummary { state, keys }: ShardSummary, census: &[DatabaseCounts]) -> Bytes {
     let mut out = Vec::new();
     for number in [state.index, state.at_ms, keys] {
         put_varint(&mut out, number);
@@ -102,14 +104,14 @@ fn encode_part(Part { state, keys }: Part, census: &[DatabaseCounts]) -> Bytes {
 }
 
 /// Decodes a shard's entry in the table of contents, as written by [`encode_part`].
-fn decode_part(bytes: Bytes) -> Result<(Part, Vec<DatabaseCounts>), DecodeError> {
+fn decode_part(bytes: Bytes) -> Result<(ShardSummary, Vec<DatabaseCounts>), DecodeError> {
     let decoder = &mut Decoder::new(bytes);
     let state = RecoveryPoint { index: decoder.varint()?, at_ms: decoder.varint()? };
-    let part = Part { state, keys: decoder.varint()? };
+    let part = ShardSummary { state, keys: decoder.varint()? };
     Ok((part, read_census(decoder)?))
 }
 
-impl Machine {
+impl ShardHost {
     /// Runs `attempt`, and retries until a timeout while it fails because a split is transferring
     /// slots.
     pub(crate) async fn between_splits<T>(
@@ -190,14 +192,14 @@ impl Machine {
     pub(crate) async fn back_up(
         self,
         consistency: Consistency,
-        reader: Reader,
+        reader: ConsumerKind,
     ) -> Result<Backup, Error> {
         let freezing = self.between_splits(async || {
             let root = self.root().freeze(consistency, reader).await?;
             let shards = self.freeze_shards(&root.holding, (None, consistency)).await?;
             Ok((root, shards))
         });
-        let (FrozenPart { header, versioned_keys, holding, pieces: root, .. }, shards) =
+        let (FrozenGroupView { header, versioned_keys, holding, pieces: root, .. }, shards) =
             freezing.await?;
         let (heads, shards): (Vec<_>, Vec<_>) = shards.into_iter().unzip();
         let parts = heads.into_iter().map(decode_part).collect::<Result<(_, Vec<_>), _>>();
@@ -206,12 +208,14 @@ impl Machine {
         })?;
         // Only retention needs the census, so a client of an earlier release can still check the
         // backups that it downloads.
-        let is_for_retention = reader == Reader::Schedule && self.root().format() >= CENSUS_FORMAT;
+        let is_for_retention =
+            reader == ConsumerKind::Schedule && self.root().format() >= CENSUS_FORMAT;
         if !is_for_retention || census.iter().any(Vec::is_empty) {
             census.clear();
         }
         let map = holding.map.as_ref().clone();
-        let contents = Contents { header, shards: parts, versioned_keys, map, census }.encode();
+        let contents =
+            TableOfContents { header, shards: parts, versioned_keys, map, census }.encode();
         let node = self.root().clone();
         let (output, pieces) = mpsc::channel(1);
         self.0.env.tasks.spawn(Box::pin(async move {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use quorate_api::placement::DesiredRole;
 use quorate_api::shards::ShardId;
 
-use super::Machine;
+use super::ShardHost;
 
-impl Machine {
+impl ShardHost {
     /// Returns the other nodes that may have a serving member of `shard`, in order of preference.
     /// Reachable nodes come first, and among them the shard's leader.
     pub fn candidates(&self, shard: ShardId) -> Vec<String> {

@@ -1,7 +1,7 @@
 //! Opens connections to shard members on other nodes, and accepts connections to local shard
 //! members (`docs/design/shards.md`). The two nodes' root group members perform the handshake. The
 //! first message then either opens a *link*, which forwards client commands, or contains a
-//! [`ShardRequest`] or a [`Receipt`]. The shard member accepts or refuses the connection.
+//! [`ShardRequest`] or a [`ResponseAck`]. The shard member accepts or refuses the connection.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,10 +24,10 @@ use quorate_node::Node;
 use quorate_node::shards::links::{Connection, RemoteRouter};
 use tokio::sync::{oneshot, watch};
 
-use super::Machine;
+use super::ShardHost;
 use super::requests::{self, ShardRequest};
 use crate::router::remote;
-use crate::router::returns::{PopReturns, RECEIPT_TIMEOUT, Receipt, SentPops};
+use crate::router::returns::{PopRequeuer, RECEIPT_TIMEOUT, ResponseAck, UnackedPops};
 
 /// The maximum size of a message between nodes. It must fit the largest allowed reply, whose
 /// internal encoding can be larger than its encoding in the client's protocol.
@@ -39,7 +39,7 @@ const LINK_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const RECEIPT_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The first message on a connection that forwards client commands. Any other first message is a
-/// [`ShardRequest`] or a [`Receipt`].
+/// [`ShardRequest`] or a [`ResponseAck`].
 const LINK: &[u8] = &[1];
 /// The first byte of the response when a member accepts a new connection.
 const ACCEPTED: u8 = 1;
@@ -58,7 +58,7 @@ pub(crate) struct Connections {
     /// Set to true when this node begins to shut down. Each incoming connection that forwards
     /// client commands holds a receiver.
     leaving: watch::Sender<bool>,
-    pub(crate) returns: PopReturns,
+    pub(crate) returns: PopRequeuer,
 }
 
 /// A connection that a member on another node has accepted.
@@ -75,7 +75,7 @@ pub(crate) struct ServeContext {
     pub(crate) worker: Arc<Worker>,
     pub(crate) leaving: watch::Receiver<bool>,
     pub(crate) retirement: watch::Receiver<bool>,
-    pub(crate) returns: PopReturns,
+    pub(crate) returns: PopRequeuer,
 }
 
 impl Connections {
@@ -129,19 +129,19 @@ fn framed(env: &Env, node: &Node, stream: Box<dyn Stream>) -> Connection {
     Connection::new(env, stream, node.election_timeout(), LARGEST_MESSAGE_BYTES)
 }
 
-async fn refuse(mut connection: Connection, why: &str, returns: &PopReturns) {
+async fn refuse(mut connection: Connection, why: &str, returns: &PopRequeuer) {
     connection.send([&[REFUSED], why.as_bytes()].concat());
     // Wait for the peer to close the connection. Closing it here could discard the refusal before
     // the peer has read it.
     while let Ok(message) = receive(&mut connection).await {
         // A receipt needs no member, and the member may have moved away since the link broke.
-        if let Some(receipt) = Receipt::decode(message) {
+        if let Some(receipt) = ResponseAck::decode(message) {
             returns.settle(receipt);
         }
     }
 }
 
-impl Machine {
+impl ShardHost {
     pub(crate) fn connections(&self) -> &Connections {
         &self.0.connections
     }
@@ -152,7 +152,7 @@ impl Machine {
     }
 
     /// Opens a link to a member of `shard` on another node. Also returns a channel for the link's
-    /// final response count, which a background task then sends to that node as a [`Receipt`].
+    /// final response count, which a background task then sends to that node as a [`ResponseAck`].
     pub(crate) async fn open_link(
         &self,
         shard: ShardId,
@@ -163,7 +163,7 @@ impl Machine {
         let machine = self.clone();
         self.0.env.tasks.spawn(Box::pin(async move {
             let Ok(responses) = responses.await else { return };
-            let receipt = Receipt { link, responses };
+            let receipt = ResponseAck { link, responses };
             let clock = &machine.0.env.clock;
             let deadline = clock.now() + RECEIPT_TIMEOUT;
             while let Err(error) = Box::pin(machine.send_receipt(&node_name, shard, receipt)).await
@@ -180,7 +180,12 @@ impl Machine {
         Ok((connection, Some(sender)))
     }
 
-    async fn send_receipt(&self, name: &str, shard: ShardId, receipt: Receipt) -> io::Result<()> {
+    async fn send_receipt(
+        &self,
+        name: &str,
+        shard: ShardId,
+        receipt: ResponseAck,
+    ) -> io::Result<()> {
         let stream = self.root().dial_shard(name, shard).await.map_err(io::Error::other)?;
         let mut connection = framed(&self.0.env, self.root(), stream);
         connection.send(receipt.encode());
@@ -328,12 +333,12 @@ async fn serve(
     let Ok(opening) = receive(&mut connection).await else { return };
     let returns = serve_context.returns.clone();
     if opening == LINK {
-        let sent_pops = SentPops::new(&env, returns);
+        let sent_pops = UnackedPops::new(&env, returns);
         connection.send([[ACCEPTED].as_slice(), &sent_pops.link.to_be_bytes()].concat());
         return Box::pin(remote::serve(env, node, connection, serve_context, sent_pops)).await;
     }
     drop(serve_context);
-    if let Some(receipt) = Receipt::decode(opening.clone()) {
+    if let Some(receipt) = ResponseAck::decode(opening.clone()) {
         returns.settle(receipt);
         connection.send(vec![ACCEPTED]);
         // The peer closes the connection after it has read the response.

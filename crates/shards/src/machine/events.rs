@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use super::Machine;
+use super::ShardHost;
 
 /// How often events are collected from the shards. If several shards report the same occurrence
 /// within one interval, it is published as a single event.
 const COLLECT_EVERY: Duration = Duration::from_secs(1);
 
-pub(super) async fn forward(machine: Machine) {
+pub(super) async fn forward(machine: ShardHost) {
     loop {
         machine.0.env.clock.sleep(COLLECT_EVERY).await;
         let open = machine.members().into_iter().filter(|member| member.is_open());

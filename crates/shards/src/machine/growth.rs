@@ -26,15 +26,15 @@ use quorate_env::{Env, Mono};
 use quorate_node::Node;
 use quorate_node::shards::{Layout, NO_SHARDS, ShardSplitPhase, SplitDecision, SplitReport};
 
-use self::capacity::Capacity;
+use self::capacity::CapacityModel;
 use self::checks::Validator;
 pub(super) use self::sizes::Samples;
 use self::sizes::Sizes;
 use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
-use super::placement::Shortage;
+use super::placement::RejectReason;
 use super::status::describe_layout;
-use super::{Machine, OperationKey, leader_balance, quotas};
+use super::{OperationKey, ShardHost, leader_balance, quotas};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
@@ -52,7 +52,7 @@ const SWITCHING: &str = "this node is switching to sharded mode; retry";
 pub(crate) async fn execute(
     env: Env,
     root: Node,
-    machine: Option<Machine>,
+    machine: Option<ShardHost>,
     order: Order,
 ) -> Outcome {
     // A dry run plans like the real operation, and then keeps the current layout.
@@ -119,9 +119,10 @@ async fn request_splits(
     change: impl AsyncFn(&ClusterOverview) -> Result<Result<Layout, String>, Error>,
 ) -> Outcome {
     await_reports(env, root).await;
-    let is_of_space = |shortage: &Shortage| matches!(shortage, Shortage::Memory | Shortage::Disk);
+    let is_of_space =
+        |shortage: &RejectReason| matches!(shortage, RejectReason::Memory | RejectReason::Disk);
     match change_layout(env, root, &change).await? {
-        AdminReply::Refused(why) if Shortage::all_in(&why).iter().any(is_of_space) => {}
+        AdminReply::Refused(why) if RejectReason::all_in(&why).iter().any(is_of_space) => {}
         reply => return Ok(reply),
     }
     env.clock.sleep(REPORT_TIMEOUT).await;
@@ -215,7 +216,7 @@ fn machines_for_child(overview: &ClusterOverview, parent: ShardId) -> Result<Vec
     if is_moving(overview, parent) {
         return Err(format!("shard {parent} is moving; split it after the move has finished"));
     }
-    let mut voters = Capacity::of(overview).machines_for_child(parent)?;
+    let mut voters = CapacityModel::of(overview).machines_for_child(parent)?;
     let members = overview.table.shards.values().flat_map(|row| &row.status.members);
     let leaders = members.filter(|member| member.leader).map(|member| member.id.as_str());
     let is_in_lead_zone = |name: &str| overview.is_in_lead_zone(name);
@@ -237,7 +238,7 @@ fn with_plan(layout: &Layout, plan: Split, machines: Vec<String>) -> Layout {
 }
 
 /// Cancels the remaining splits, the moves that can be reverted, and the split in progress.
-async fn cancel(machine: &Machine) -> Outcome {
+async fn cancel(machine: &ShardHost) -> Outcome {
     let overview = machine.current_overview().await?;
     let before = &overview.layout;
     let planned_count = before.map.count() + u16::from(before.split.is_some());
@@ -271,7 +272,7 @@ async fn cancel(machine: &Machine) -> Outcome {
 /// blocked. Status reports can be stale, so a planning failure is published only after it has
 /// lasted for [`REPORT_TIMEOUT`]. `blocked_since` records when planning began to fail.
 pub(super) fn reconcile(
-    machine: &Machine,
+    machine: &ShardHost,
     overview: &ClusterOverview,
     blocked_since: &mut Option<Mono>,
 ) {
@@ -308,8 +309,8 @@ pub(super) fn reconcile(
 /// Returns a message if the split `plan` is waiting for an unreachable node. If one of the plan's
 /// nodes has failed or must leave, also requests a cancellation, because the parent shard cannot
 /// move during a split. The request has no effect once the parent has released the slots.
-fn monitor_split(machine: &Machine, overview: &ClusterOverview, plan: &Split) -> Option<String> {
-    let capacity = Capacity::of(overview);
+fn monitor_split(machine: &ShardHost, overview: &ClusterOverview, plan: &Split) -> Option<String> {
+    let capacity = CapacityModel::of(overview);
     let exclusion_reason = plan.machines.iter().find_map(|name| capacity.exclusion_reason(name));
     if let Some(why) = exclusion_reason
         && overview.layout.wish == SplitDecision::GoOn
@@ -343,7 +344,7 @@ fn next_parent<'a>(overview: &'a ClusterOverview, sizes: &Sizes) -> Option<(Shar
 
 /// Starts storing the plan for the next split. Does nothing during a transient delay, and returns
 /// an error message if the split is blocked.
-fn plan_next(machine: &Machine, overview: &ClusterOverview) -> Result<(), String> {
+fn plan_next(machine: &ShardHost, overview: &ClusterOverview) -> Result<(), String> {
     let is_cleaning = |shard| overview.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
     let layout = overview.layout.clone();
     // The two sides of a split by prefix have the same slots, so a sample by slots could include
@@ -399,7 +400,7 @@ fn upper_slots(slots: &Slots) -> Slots {
     slots.filter(|slot| Some(slot) >= middle)
 }
 
-impl Machine {
+impl ShardHost {
     /// Returns the progress of the current split, if this node leads the group that is being split.
     pub(super) fn own_progress(&self, overview: &ClusterOverview) -> Option<SplitProgress> {
         let parent = overview.layout.split.as_ref()?.parent;
@@ -494,7 +495,7 @@ mod tests {
     #[test]
     fn a_node_that_has_not_reported_is_not_described_as_unreachable() {
         let why = |root| {
-            Capacity::of(&overview(root, "")).machines_for_child(ShardId::FIRST).unwrap_err()
+            CapacityModel::of(&overview(root, "")).machines_for_child(ShardId::FIRST).unwrap_err()
         };
         assert!(
             why("A").ends_with("but a has not reported its status yet. Retry in a moment"),

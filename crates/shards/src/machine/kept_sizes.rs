@@ -8,7 +8,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_env::Mono;
 
-use super::Machine;
+use super::ShardHost;
 use super::overview::ClusterOverview;
 use crate::member::Member;
 
@@ -34,7 +34,7 @@ struct Sample {
     pause: Duration,
 }
 
-impl Machine {
+impl ShardHost {
     /// Returns the estimate for `shard`. A member without a sample, such as a new leader, repeats
     /// the last reported estimate.
     pub(super) fn kept_size(&self, overview: &ClusterOverview, shard: ShardId) -> u64 {

@@ -9,10 +9,10 @@ use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
 use quorate_env::Mono;
 use quorate_env::tasks::yield_now;
-use quorate_node::shards::links::{Position, Start};
+use quorate_node::shards::links::{Position, StartPosition};
 use tokio::sync::watch;
 
-use super::Machine;
+use super::ShardHost;
 use super::requests::{ChunkReceiver, ShardRequest};
 
 /// The initial delay of the exponential backoff between attempts to open a shard's event stream.
@@ -26,7 +26,7 @@ const RECHECK_EVERY: Duration = Duration::from_secs(1);
 /// Starts a keyspace event reader for each current and future shard. Every reader starts at the
 /// time of the subscription. For a shard that is created later, that means its first event, because
 /// the new shard has no events from before the split.
-pub(super) async fn read_all(machine: Machine) {
+pub(super) async fn read_all(machine: ShardHost) {
     let mut changes = machine.changes();
     let mut started = 0;
     // Order matters: this call starts the recording of subscription times, which must begin before
@@ -48,7 +48,7 @@ pub(super) async fn read_all(machine: Machine) {
 
 /// Reads the keyspace events of one shard, and resumes on another member after a failure.
 struct EventFeed {
-    machine: Machine,
+    machine: ShardHost,
     shard: ShardId,
     /// The stream position up to which events have been delivered.
     after: Position,
@@ -100,7 +100,7 @@ impl EventFeed {
     }
 
     fn request(&self, is_exact: bool) -> ShardRequest {
-        ShardRequest::KeyEvents(Start { after: self.after, since: self.since, is_exact })
+        ShardRequest::KeyEvents(StartPosition { after: self.after, since: self.since, is_exact })
     }
 
     /// Returns true if keyspace notifications are enabled. While they are disabled, a subscription

@@ -11,7 +11,7 @@ use quorate_api::Status;
 use quorate_api::shards::ShardId;
 use quorate_env::Mono;
 
-use super::Machine;
+use super::ShardHost;
 use super::overview::ClusterOverview;
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);
@@ -53,7 +53,7 @@ struct Streak {
 
 /// Tracks the client node of one shard. Nodes are identified by their member numbers in the shard.
 #[derive(Default)]
-pub(super) struct Affinity {
+pub(super) struct AffinityTracker {
     sampled_at: Mono,
     /// The cumulative write count of each node at `sampled_at`.
     counts: BTreeMap<u64, u64>,
@@ -64,7 +64,7 @@ pub(super) struct Affinity {
     next_transfer: Mono,
 }
 
-impl Affinity {
+impl AffinityTracker {
     /// Records the shard's `leader`, and samples the cumulative write `counts` if a sample is due.
     fn observe(&mut self, leader: u64, counts: &BTreeMap<u64, u64>, now: Mono) {
         if now >= self.expires_at {
@@ -112,7 +112,7 @@ impl Affinity {
     }
 }
 
-impl Machine {
+impl ShardHost {
     /// Updates the client node of each local shard.
     pub(super) fn track_client_nodes(&self, overview: &ClusterOverview) {
         // With direct routing, clients send their writes to the current leaders, so affinity would
@@ -172,7 +172,7 @@ mod tests {
     /// Lets nodes 1 and 2 receive `rates` writes per second for an even number of `seconds`.
     /// Returns the client node, and whether a transfer is due.
     fn run(
-        affinity: &mut Affinity,
+        affinity: &mut AffinityTracker,
         leader: u64,
         rates: [u64; 2],
         seconds: u64,
@@ -199,14 +199,14 @@ mod tests {
             ([26, 74], 60, (None, false)),
             ([0, 4], 60, (None, false)),
         ] {
-            let outcome = run(&mut Affinity::default(), 1, rates, seconds);
+            let outcome = run(&mut AffinityTracker::default(), 1, rates, seconds);
             assert_eq!(outcome, expected, "{rates:?} for {seconds} s");
         }
     }
 
     #[test]
     fn the_client_node_outlasts_a_short_pause() {
-        let affinity = &mut Affinity::default();
+        let affinity = &mut AffinityTracker::default();
         run(affinity, 2, [0, 100], 10);
         assert_eq!(run(affinity, 2, [0, 0], 16).0, Some(2));
         run(affinity, 2, [0, 100], 2);
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_replica_that_has_seen_a_transfer_waits_ten_minutes_before_the_next() {
-        let affinity = &mut Affinity::default();
+        let affinity = &mut AffinityTracker::default();
         assert_eq!(run(affinity, 1, [0, 100], 10), (Some(2), true));
         assert_eq!(run(affinity, 2, [100, 0], 600), (Some(1), false));
         assert_eq!(run(affinity, 2, [100, 0], 2), (Some(1), true));

@@ -13,13 +13,13 @@ use quorate_node::shards::{delete, finish_deleting, shards_in};
 
 use super::lifecycle::{Action, DesiredState, State, next_action};
 use super::overview::ClusterOverview;
-use super::{Inner, Machine, OperationKey, run_on};
+use super::{Inner, OperationKey, ShardHost, run_on};
 use crate::member::Member;
 
 /// The delay before retrying a member's request to leave its shard, or a failed directory deletion.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-impl Machine {
+impl ShardHost {
     /// Starts a member for each shard directory on disk, and resumes interrupted directory
     /// deletions.
     pub(super) fn start_members(&self) {
@@ -141,7 +141,7 @@ impl Machine {
 
 /// Starts the next lifecycle transition of every local shard member. Returns `Break` if a member
 /// has failed and the process must exit.
-pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview) -> ControlFlow<()> {
+pub(super) fn reconcile(machine: &ShardHost, overview: &ClusterOverview) -> ControlFlow<()> {
     let plan = overview.layout.split.as_ref();
     let mut shards = BTreeSet::from_iter(overview.shards().chain(plan.map(|plan| plan.child)));
     shards.extend(machine.0.members.borrow().keys());
@@ -181,7 +181,7 @@ pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview) -> Contro
 
 /// Starts a member for each shard that this node should store but does not. Shards in which the
 /// node should vote come first.
-async fn join_missing_shards(machine: Machine) -> bool {
+async fn join_missing_shards(machine: ShardHost) -> bool {
     // Read the layout linearizably. While the root group's log is being replayed, the local layout
     // can be an old version in which every node stores every shard.
     let Ok(overview) = machine.current_overview().await else { return false };
@@ -198,7 +198,7 @@ async fn join_missing_shards(machine: Machine) -> bool {
 
 /// Makes the local member leave `shard`, or discards the member of a cancelled split. Both actions
 /// delete data, so the decision is checked again after a linearizable read of the root group.
-async fn leave_or_discard(machine: Machine, shard: ShardId) -> bool {
+async fn leave_or_discard(machine: ShardHost, shard: ShardId) -> bool {
     let Ok(overview) = machine.current_overview().await else { return false };
     match (machine.next_action(&overview, shard), machine.member(shard)) {
         (Some(Action::Leave), Some(member)) => leave(&machine, &member).await,
@@ -213,7 +213,7 @@ async fn leave_or_discard(machine: Machine, shard: ShardId) -> bool {
 
 /// Retires `member`, and asks its shard to remove it. Retirement is irreversible: if the shard is
 /// assigned to this node again, the member still leaves, and a new member joins afterwards.
-async fn leave(machine: &Machine, member: &Member) {
+async fn leave(machine: &ShardHost, member: &Member) {
     if member.ask(|node| async move { node.close_if_waiting() }).await == Some(true) {
         return machine.start_deletion(member.shard());
     }

@@ -16,9 +16,9 @@ use quorate_node::shards::{Layout, NO_SHARDS};
 
 use super::growth::{REPORT_TIMEOUT, await_reports};
 use super::overview::ClusterOverview;
-use super::placement::{CheckTime, Cluster, Eligibility, Host, Shortage};
+use super::placement::{CapacityHorizon, Cluster, Eligibility, NodeModel, RejectReason};
 use super::watchdog::Watchdog;
-use super::{Machine, OperationKey, run_on};
+use super::{OperationKey, ShardHost, run_on};
 use crate::member::REPORT_EVERY;
 
 /// The maximum number of concurrent replica moves to one node. The same limit applies separately to
@@ -28,7 +28,7 @@ const CONCURRENT_MOVES_MAX: usize = 2;
 /// group.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Machine {
+impl ShardHost {
     /// Plans replica moves that distribute the shards evenly over the nodes. Unless `dry_run` is
     /// set, the plan replaces the queued moves in the replicated layout, so it survives node
     /// failures, and a cluster without a member policy receives the default policy.
@@ -56,7 +56,7 @@ impl Machine {
         {
             return Err(Error::not_applied(format!(
                 "{name} {}; retry, or stop {name} to balance without it",
-                Shortage::NotReported.text()
+                RejectReason::NotReported.text()
             )));
         }
         let lane = self.0.env.tasks.lane("placement");
@@ -111,8 +111,8 @@ impl Machine {
 }
 
 /// Reads the root group linearizably, and stores the layout that `change` computes, retrying on
-/// conflicts. Unlike [`Machine::change_layout`], this also works before the cluster has shards, and
-/// `change` can query other nodes. The inner error of `change` becomes a refusal.
+/// conflicts. Unlike [`ShardHost::change_layout`], this also works before the cluster has shards,
+/// and `change` can query other nodes. The inner error of `change` becomes a refusal.
 pub(super) async fn change_layout(
     env: &Env,
     root: &Node,
@@ -135,7 +135,7 @@ pub(super) async fn change_layout(
     }
 }
 
-fn is_unavailable(host: &Host) -> bool {
+fn is_unavailable(host: &NodeModel) -> bool {
     host.eligibility == Eligibility::Unavailable
 }
 
@@ -145,7 +145,7 @@ fn refusal_to_error(reply: AdminReply) -> Result<(), Error> {
 
 /// Completes and starts replica moves, and removes leaving nodes that are empty or down. Acts only
 /// on the root group's leader.
-pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview, watchdog: &mut Watchdog) {
+pub(super) fn reconcile(machine: &ShardHost, overview: &ClusterOverview, watchdog: &mut Watchdog) {
     if overview.root.role != Role::Leader {
         *watchdog = Watchdog::default();
         return;
@@ -212,7 +212,7 @@ fn next_layout(overview: &ClusterOverview) -> (Layout, Option<String>) {
     if running.is_empty() {
         // Drop queued moves that no longer fit on their destination because shards have grown since
         // the rebalance was planned. No move is running that could free space.
-        queue.retain(|queued| current.has_capacity(queued, CheckTime::Later));
+        queue.retain(|queued| current.has_capacity(queued, CapacityHorizon::Later));
     }
     next.placement = current.placement();
     next.moves = [running, queue].concat();
@@ -289,7 +289,7 @@ fn try_start(
     let has_started = has_leader
         && !has_to_wait
         && !overview.is_being_split(candidate.shard)
-        && current.has_capacity(candidate, CheckTime::Now)
+        && current.has_capacity(candidate, CapacityHorizon::Now)
         && current.apply(candidate);
     if has_started {
         running.push(Move { begun_in: overview.layout.version + 1, ..candidate.clone() });

@@ -11,10 +11,10 @@ use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{Api as _, Error, MemberPolicy, Status};
 use quorate_node::Node;
 use quorate_node::planted::{self, PlantedBug};
-use quorate_node::shards::{Layout, NO_SHARDS, Table};
+use quorate_node::shards::{Layout, NO_SHARDS, StatusTable};
 
-use super::Machine;
-use super::placement::{Cluster, Eligibility, Host, Shard};
+use super::ShardHost;
+use super::placement::{Cluster, Eligibility, NodeModel, Shard};
 
 /// The planner keeps a node's memory limit divided by this value free when it places shards,
 /// because all shards on a node reject writes once the node reaches its limit.
@@ -24,7 +24,7 @@ const MEMORY_RESERVE_DIVISOR: u64 = 10;
 pub(super) struct ClusterOverview {
     pub(super) root: Status,
     pub(super) layout: Arc<Layout>,
-    pub(super) table: Arc<Table>,
+    pub(super) table: Arc<StatusTable>,
     /// The nodes that the member policy should replace, by node number, each with the reason. Only
     /// the root group's leader has this information.
     pub(super) failed: BTreeMap<u64, String>,
@@ -32,7 +32,7 @@ pub(super) struct ClusterOverview {
     pub(super) is_root_swapping: bool,
 }
 
-impl Machine {
+impl ShardHost {
     /// Returns this node's view of the cluster, which may be stale. The layout is empty until the
     /// local member of the root group has loaded its state.
     pub(super) fn overview(&self) -> ClusterOverview {
@@ -170,7 +170,7 @@ impl ClusterOverview {
         self.root.eviction.policy.evicts() && group.can_evict_caches == Some(true)
     }
 
-    fn host(&self, machine: &MemberStatus, policy: &MemberPolicy) -> Host {
+    fn host(&self, machine: &MemberStatus, policy: &MemberPolicy) -> NodeModel {
         let name = &machine.id;
         let load = self.table.loads.get(&machine.id);
         let successor = self.successor(machine).map(|node| node.id.clone());
@@ -199,7 +199,7 @@ impl ClusterOverview {
         let limit = if can_evict { u64::MAX } else { load.max_memory_bytes };
         let memory_bytes = limit - limit / MEMORY_RESERVE_DIVISOR;
         let root_bytes = if self.is_cache(&self.root) { 0 } else { load.root_bytes };
-        Host {
+        NodeModel {
             zone: machine.zone.clone(),
             eligibility,
             is_unreported,
@@ -234,7 +234,9 @@ impl ClusterOverview {
             for name in &shard.voters {
                 if !cluster.hosts.contains_key(name) {
                     let eligibility = Eligibility::Leaving(format!("{name} is no longer a member"));
-                    cluster.hosts.insert(name.clone(), Host { eligibility, ..Host::default() });
+                    cluster
+                        .hosts
+                        .insert(name.clone(), NodeModel { eligibility, ..NodeModel::default() });
                 }
             }
             cluster.shards.insert(id, shard);
@@ -248,7 +250,7 @@ mod tests {
     use quorate_api::eviction::EvictionOrder::Lru;
     use quorate_api::eviction::EvictionPolicy;
     use quorate_api::placement::ReportedLoad;
-    use quorate_node::shards::Row;
+    use quorate_node::shards::ShardStatusRow;
 
     use super::*;
     use crate::machine::votes::tests::overview;
@@ -275,7 +277,8 @@ mod tests {
             };
             table.loads.extend(view.root.members.iter().map(|it| (it.id.clone(), load.clone())));
             let full = Status { engine_payload_bytes: 1000, can_evict_caches, ..Status::default() };
-            let row = Row { status: full.into(), kept_bytes, ..Row::default() };
+            let row =
+                ShardStatusRow { status: full.into(), kept_bytes, ..ShardStatusRow::default() };
             table.shards.insert(ShardId::FIRST, row);
             let mut cluster = view.cluster();
             let can_split = cluster.machines_for_child(&cluster.shards[&ShardId::FIRST]).is_ok();

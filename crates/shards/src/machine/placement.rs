@@ -26,7 +26,7 @@ const MEMBER_DISK_BYTES: u64 = 32 << 20;
 
 /// Why a node cannot store another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shortage {
+pub(super) enum RejectReason {
     NotReported,
     Unreachable,
     ShardCount,
@@ -34,7 +34,7 @@ pub(super) enum Shortage {
     Disk,
 }
 
-impl Shortage {
+impl RejectReason {
     const ALL: [Self; 5] =
         [Self::NotReported, Self::Unreachable, Self::ShardCount, Self::Memory, Self::Disk];
 
@@ -72,7 +72,7 @@ pub(super) enum Eligibility {
 
 /// The placement planner's model of one node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Host {
+pub(super) struct NodeModel {
     pub(super) zone: String,
     pub(super) eligibility: Eligibility,
     /// True if the node is reachable but has not reported its memory and disk limits yet.
@@ -105,7 +105,7 @@ pub(super) struct Shard {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cluster {
     /// All nodes that vote in a shard or could become voters, by name.
-    pub(super) hosts: BTreeMap<String, Host>,
+    pub(super) hosts: BTreeMap<String, NodeModel>,
     pub(super) shards: BTreeMap<ShardId, Shard>,
     /// How many voters a shard should have.
     pub(super) voters: usize,
@@ -149,7 +149,7 @@ impl Shard {
     }
 }
 
-impl Host {
+impl NodeModel {
     /// Returns the reason why this node must not vote in any shard, or `None` if it may vote.
     fn exclusion_reason(&self) -> Option<&str> {
         match &self.eligibility {
@@ -165,11 +165,11 @@ impl Host {
         // Each shard needs disk space for two snapshots and a Raft log of the minimum size.
         let disk_bytes = 2 * bytes + bytes / 4 + count * MEMBER_DISK_BYTES;
         let checks = [
-            (self.is_unreported, Shortage::NotReported),
-            (self.eligibility != Eligibility::Eligible, Shortage::Unreachable),
-            (count > MACHINE_SHARDS_MAX as u64, Shortage::ShardCount),
-            (kept_bytes > self.memory_bytes, Shortage::Memory),
-            (disk_bytes > self.disk_bytes, Shortage::Disk),
+            (self.is_unreported, RejectReason::NotReported),
+            (self.eligibility != Eligibility::Eligible, RejectReason::Unreachable),
+            (count > MACHINE_SHARDS_MAX as u64, RejectReason::ShardCount),
+            (kept_bytes > self.memory_bytes, RejectReason::Memory),
+            (disk_bytes > self.disk_bytes, RejectReason::Disk),
         ];
         checks.into_iter().find(|(has_failed, _)| *has_failed).map(|(_, shortage)| shortage.text())
     }
@@ -220,7 +220,7 @@ impl Cluster {
         let is_eligible = |name| {
             self.hosts
                 .get(name)
-                .is_some_and(|host: &Host| host.eligibility == Eligibility::Eligible)
+                .is_some_and(|host: &NodeModel| host.eligibility == Eligibility::Eligible)
         };
         self.is_leaving(name)
             || successor
@@ -242,7 +242,10 @@ impl Cluster {
 
     /// Returns the nodes that are eligible to become new voters of `shard`, ignoring their
     /// reachability and capacity.
-    fn candidates<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = (&'a str, &'a Host)> {
+    fn candidates<'a>(
+        &'a self,
+        shard: &'a Shard,
+    ) -> impl Iterator<Item = (&'a str, &'a NodeModel)> {
         let all = self.hosts.iter().map(|(name, host)| (name.as_str(), host));
         all.filter(|(name, host)| host.exclusion_reason().is_none() && !shard.has_voter(name))
     }
@@ -263,7 +266,7 @@ impl Cluster {
     /// Describes why candidate nodes cannot store `shard`, assuming that `load` returns each node's
     /// load. Returns `None` if no candidate is rejected.
     fn describe_rejections(&self, shard: &Shard, load: impl Fn(&str) -> Load) -> Option<String> {
-        let rejection = |(name, host): (&str, &Host)| {
+        let rejection = |(name, host): (&str, &NodeModel)| {
             Some((host.rejection_reason(load(name), shard)?, name.to_owned()))
         };
         let mut rejections = Vec::from_iter(self.candidates(shard).filter_map(rejection));
@@ -311,17 +314,17 @@ impl Cluster {
     }
 
     /// Returns true if the destination node of `shard_move` has capacity for the shard at `moment`.
-    pub(super) fn has_capacity(&self, shard_move: &Move, moment: CheckTime) -> bool {
+    pub(super) fn has_capacity(&self, shard_move: &Move, moment: CapacityHorizon) -> bool {
         let Some((to, shard)) = shard_move.to.as_ref().zip(self.shards.get(&shard_move.shard))
         else {
             return true;
         };
         let Some(host) = self.hosts.get(to) else { return false };
         match moment {
-            CheckTime::Now if shard.is_on(to) => host.eligibility == Eligibility::Eligible,
-            CheckTime::Now => host.rejection_reason(self.peak_load(to), shard).is_none(),
-            CheckTime::Later if host.eligibility == Eligibility::Unavailable => true,
-            CheckTime::Later => host.rejection_reason(self.planned_load(to), shard).is_none(),
+            CapacityHorizon::Now if shard.is_on(to) => host.eligibility == Eligibility::Eligible,
+            CapacityHorizon::Now => host.rejection_reason(self.peak_load(to), shard).is_none(),
+            CapacityHorizon::Later if host.eligibility == Eligibility::Unavailable => true,
+            CapacityHorizon::Later => host.rejection_reason(self.planned_load(to), shard).is_none(),
         }
     }
 
@@ -332,7 +335,7 @@ impl Cluster {
             Shard { bytes: parent.bytes, kept_bytes: parent.kept_bytes, ..Shard::default() };
         let base_weight = self.base_weight();
         while child.voters.len() < parent.voters.len() {
-            let fits = |(name, host): &(&str, &Host)| {
+            let fits = |(name, host): &(&str, &NodeModel)| {
                 host.rejection_reason(self.peak_load(name), parent).is_none()
             };
             let best =
@@ -352,7 +355,7 @@ impl Cluster {
 
 /// The point in time for which a node's capacity is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CheckTime {
+pub(super) enum CapacityHorizon {
     /// Immediately, while the node still stores replicas that are about to move away.
     Now,
     /// After all shards match the placement.

@@ -13,13 +13,13 @@ use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_env::Mono;
 use quorate_node::planted::{self, PlantedBug};
-use quorate_node::shards::Row;
+use quorate_node::shards::ShardStatusRow;
 use tokio::sync::mpsc;
 
 use super::overview::ClusterOverview;
 use super::release::{self, RemovalGate};
 use super::watchdog::Watchdog;
-use super::{Machine, OperationKey, growth, leader_balance, members, moves, reconfigure, votes};
+use super::{OperationKey, ShardHost, growth, leader_balance, members, moves, reconfigure, votes};
 use crate::member::{Member, REPORT_EVERY};
 
 /// How long a node must be continuously reachable before leader balancing transfers leadership to
@@ -35,9 +35,9 @@ const COPY_OVERDUE_AFTER: Duration = Duration::from_secs(3);
 /// changes are reported immediately.
 const TABLE_REPORT_EVERY: Duration = Duration::from_secs(1);
 
-type Rows = BTreeMap<ShardId, Row>;
+type ShardStatuses = BTreeMap<ShardId, ShardStatusRow>;
 
-/// The state whose changes are signalled to the subscribers of [`Machine::changes`].
+/// The state whose changes are signalled to the subscribers of [`ShardHost::changes`].
 #[derive(Default, PartialEq, Eq)]
 struct Topology {
     layout_version: u64,
@@ -48,7 +48,7 @@ struct Topology {
 }
 
 pub(super) struct Reconciler {
-    machine: Machine,
+    machine: ShardHost,
     /// The layout version and shard leaders that the previous round observed.
     topology: Topology,
     /// When this node last reported its status to the root group's leader.
@@ -71,7 +71,7 @@ pub(super) struct Reconciler {
 }
 
 impl Reconciler {
-    pub(super) fn new(machine: Machine) -> Self {
+    pub(super) fn new(machine: ShardHost) -> Self {
         Self {
             machine,
             topology: Topology::default(),
@@ -128,7 +128,7 @@ impl Reconciler {
         }
     }
 
-    /// Notifies the subscribers of [`Machine::changes`] if the topology differs from the last
+    /// Notifies the subscribers of [`ShardHost::changes`] if the topology differs from the last
     /// round.
     fn signal_changes(&mut self, overview: &ClusterOverview) {
         let machine = &self.machine;
@@ -181,11 +181,11 @@ impl Reconciler {
     }
 
     /// Sends this node's status to the root group's leader, if a report is due.
-    fn report(&mut self, overview: &ClusterOverview, rows: &Rows) {
+    fn report(&mut self, overview: &ClusterOverview, rows: &ShardStatuses) {
         let machine = &self.machine;
         let now = self.machine.0.env.clock.now();
         let mut urgent = vec![overview.root.leader, machine.directory_count() as u64];
-        for Row { status, confirmed, is_in_split, .. } in
+        for ShardStatusRow { status, confirmed, is_in_split, .. } in
             rows.values().filter(|row| row.status.role == Role::Leader)
         {
             urgent.extend([status.term, *confirmed, (*is_in_split).into()]);
@@ -206,7 +206,7 @@ impl Reconciler {
 
     /// In each shard that this node leads, confirms the voters if the root group's leader has
     /// requested that, and otherwise starts the next membership change.
-    fn reconfigure_shards(&self, overview: &ClusterOverview, rows: &Rows) {
+    fn reconfigure_shards(&self, overview: &ClusterOverview, rows: &ShardStatuses) {
         for (shard, row) in rows.iter().filter(|(_, row)| row.status.role == Role::Leader) {
             let Some(member) = self.machine.member(*shard) else { continue };
             let machine = self.machine.clone();
@@ -221,7 +221,7 @@ impl Reconciler {
 
     /// Transfers the leadership of one shard if another node receives the shard's writes, or if
     /// this node leads too many shards or is outside the preferred leader zone.
-    fn balance_leaders(&mut self, overview: &ClusterOverview, rows: &Rows) {
+    fn balance_leaders(&mut self, overview: &ClusterOverview, rows: &ShardStatuses) {
         let inner = &self.machine.0;
         let root = &overview.root;
         let now = inner.env.clock.now();
@@ -277,7 +277,7 @@ impl Reconciler {
     fn leadership_of<'a>(
         &self,
         overview: &'a ClusterOverview,
-        own: &'a Rows,
+        own: &'a ShardStatuses,
         shard: ShardId,
     ) -> Option<leader_balance::Shard<'a>> {
         let now = self.machine.0.env.clock.now();
@@ -302,7 +302,11 @@ impl Reconciler {
 
 /// Returns the name of the node that leads `shard`, according to the local member or, failing that,
 /// the cluster-wide status table.
-fn leader<'a>(overview: &'a ClusterOverview, own: &'a Rows, shard: ShardId) -> Option<&'a str> {
+fn leader<'a>(
+    overview: &'a ClusterOverview,
+    own: &'a ShardStatuses,
+    shard: ShardId,
+) -> Option<&'a str> {
     let rows = own.get(&shard).into_iter().chain(overview.table.shards.get(&shard));
     rows.flat_map(|row| &row.status.members)
         .find(|member| member.leader)

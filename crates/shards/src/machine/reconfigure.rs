@@ -7,8 +7,8 @@ use quorate_api::{AdminReply, AdminRequest, Api as _, Error, QuorumCheck, Status
 use quorate_node::Node;
 use quorate_node::planted::{self, PlantedBug};
 
-use super::Machine;
-use super::votes::{Step, next_step};
+use super::ShardHost;
+use super::votes::{MembershipStep, next_step};
 use crate::member::Member;
 
 /// How long a shard's leader waits before removing a reachable learner. The learner's node replies
@@ -17,7 +17,7 @@ use crate::member::Member;
 const REMOVAL_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Makes the next membership change of `member`'s shard. Returns false if the change failed.
-pub(super) async fn take_next_step(machine: Machine, member: Member) -> bool {
+pub(super) async fn take_next_step(machine: ShardHost, member: Member) -> bool {
     // Order matters: read the shard's report before the linearizable read of the root group. A node
     // joins the root group before any shard, so a node that is in the report but missing from the
     // root group afterwards must have left the cluster.
@@ -28,7 +28,7 @@ pub(super) async fn take_next_step(machine: Machine, member: Member) -> bool {
     let overview = machine.overview();
     let Some((step, row)) = next_step(&overview, member.shard(), &report) else { return true };
     let row = row.clone();
-    if step == Step::Remove && row.alive && !row.voter {
+    if step == MembershipStep::Remove && row.alive && !row.voter {
         machine.0.env.clock.sleep(REMOVAL_GRACE_PERIOD).await;
     }
     let changing = member.ask(move |node| async move {
@@ -51,17 +51,19 @@ fn still_leads(node: &Node, reported: &Status) -> bool {
 
 /// Applies the membership change `step` to the member `row`. The shard rejects a change that would
 /// leave it without a reachable majority.
-async fn apply(node: &Node, step: Step, row: MemberStatus) -> Result<AdminReply, Error> {
+async fn apply(node: &Node, step: MembershipStep, row: MemberStatus) -> Result<AdminReply, Error> {
     let member = row.id;
     let quorum_check = QuorumCheck::KeepMajority;
     let request = match step {
         // A leader that must lose its vote transfers leadership first, and the new leader then
         // makes the change.
-        Step::SwapWith(_) | Step::Demote if row.leader => AdminRequest::Transfer { to: None },
-        Step::SwapWith(new) => return node.swap_voter(row.node, new).await,
-        Step::Promote => AdminRequest::Promote { member },
-        Step::Demote => AdminRequest::Demote { member, quorum_check },
-        Step::Remove => AdminRequest::Leave { member, quorum_check },
+        MembershipStep::SwapWith(_) | MembershipStep::Demote if row.leader => {
+            AdminRequest::Transfer { to: None }
+        }
+        MembershipStep::SwapWith(new) => return node.swap_voter(row.node, new).await,
+        MembershipStep::Promote => AdminRequest::Promote { member },
+        MembershipStep::Demote => AdminRequest::Demote { member, quorum_check },
+        MembershipStep::Remove => AdminRequest::Leave { member, quorum_check },
     };
     node.administer(request).await
 }

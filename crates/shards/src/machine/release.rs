@@ -15,7 +15,7 @@ use quorate_api::{Api as _, Status};
 use quorate_node::Node;
 use quorate_node::planted::{self, PlantedBug};
 
-use super::Machine;
+use super::ShardHost;
 use super::overview::{ClusterOverview, has_or_gets_vote};
 use super::reconcile::track_first_seen;
 use crate::member::Member;
@@ -30,7 +30,7 @@ pub(super) struct RemovalGate {
 impl RemovalGate {
     /// Tells the root group which nodes it can safely remove, and requests any missing voter
     /// confirmations from the shard leaders.
-    pub(super) fn round(&mut self, machine: &Machine, overview: &ClusterOverview) {
+    pub(super) fn round(&mut self, machine: &ShardHost, overview: &ClusterOverview) {
         let skips_confirmation = planted::is(PlantedBug::RemovalOnStaleShard);
         let view = |shard| match overview.table.shards.get(&shard) {
             _ if skips_confirmation => Some(machine.best_known_status(overview, shard)),
@@ -83,7 +83,7 @@ fn is_needed(
 
 /// Reads the voters of the shard that `member` leads linearizably, and records them for the next
 /// status report. Must not run concurrently with a membership change. Returns true on success.
-pub(super) async fn confirm(machine: Machine, member: Member) -> bool {
+pub(super) async fn confirm(machine: ShardHost, member: Member) -> bool {
     // Order matters: read the root group before the shard, so that every later membership change of
     // the shard is based on a root group state that is at least this recent.
     let Ok(overview) = machine.current_overview().await else { return false };

@@ -12,7 +12,7 @@ use quorate_api::error::cause::Cause;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error, QuorumCheck};
 use quorate_node::shards::Layout;
 
-use super::Machine;
+use super::ShardHost;
 use super::overview::ClusterOverview;
 use super::placement::Eligibility;
 use crate::member::REPORT_EVERY;
@@ -25,7 +25,11 @@ type Outcome = Result<AdminReply, Error>;
 
 /// Removes the node `member` gracefully. With [`QuorumCheck::Force`], falls back to removing the
 /// node directly from the root group if the graceful removal fails.
-pub(super) async fn remove(machine: Machine, member: String, quorum_check: QuorumCheck) -> Outcome {
+pub(super) async fn remove(
+    machine: ShardHost,
+    member: String,
+    quorum_check: QuorumCheck,
+) -> Outcome {
     let outcome = remove_gracefully(&machine, &member).await;
     let has_failed = matches!(outcome, Ok(AdminReply::Refused(_)) | Err(Error::NotApplied { .. }));
     let overview = machine.overview();
@@ -36,7 +40,7 @@ pub(super) async fn remove(machine: Machine, member: String, quorum_check: Quoru
     outcome
 }
 
-async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
+async fn remove_gracefully(machine: &ShardHost, member: &str) -> Outcome {
     let clock = &machine.0.env.clock;
     let quorum_check = QuorumCheck::KeepMajority;
     let leave = || {
@@ -76,7 +80,7 @@ async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
 
 /// Marks the node `member` as leaving, and waits for the root group's leader to move the node's
 /// replicas away and remove the node.
-async fn decommission(machine: &Machine, member: &str) -> Outcome {
+async fn decommission(machine: &ShardHost, member: &str) -> Outcome {
     let mark_leaving = |overview: &ClusterOverview| {
         let mut next = Layout::clone(&overview.layout);
         if let Some(row) =
@@ -128,7 +132,11 @@ fn check_learner_capacity(overview: &ClusterOverview, name: &str) -> Result<(), 
 
 /// Demotes the node `member` to a learner. A learner stores every shard but votes in none, so the
 /// node needs capacity for all shards, and the other nodes need capacity to replace it as a voter.
-pub(super) async fn demote(machine: Machine, member: String, quorum_check: QuorumCheck) -> Outcome {
+pub(super) async fn demote(
+    machine: ShardHost,
+    member: String,
+    quorum_check: QuorumCheck,
+) -> Outcome {
     let overview = machine.overview();
     let check = |name| {
         check_replacement_capacity(&overview, name)
@@ -146,7 +154,7 @@ pub(super) async fn demote(machine: Machine, member: String, quorum_check: Quoru
 
 /// Promotes the node `member` to a voter. If the node's replicas are being moved away for a
 /// removal, cancels the removal instead.
-pub(super) async fn promote(machine: Machine, member: String) -> Outcome {
+pub(super) async fn promote(machine: ShardHost, member: String) -> Outcome {
     let overview = machine.overview();
     let Some(row) =
         overview.machine(&member).filter(|node| overview.layout.leaving.contains(&node.node))

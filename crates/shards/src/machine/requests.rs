@@ -16,15 +16,15 @@ use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
 use quorate_env::Env;
 use quorate_node::Node;
-use quorate_node::shards::links::{Connection, Start};
+use quorate_node::shards::links::{Connection, StartPosition};
 use tokio::sync::{mpsc, oneshot};
 
-use super::Machine;
+use super::ShardHost;
 use super::backups::PartRequest;
 use super::connections::{flush_with_heartbeat, joined, receive};
 
-/// The maximum number of connections that a node keeps open for [`Machine::ask_shard`]. Additional
-/// calls wait.
+/// The maximum number of connections that a node keeps open for [`ShardHost::ask_shard`].
+/// Additional calls wait.
 pub(super) const REMOTE_REQUESTS_MAX: usize = 64;
 
 /// An internal request to a shard. A new variant needs an encoding in [`codec`] and a handler in
@@ -35,7 +35,7 @@ pub(crate) enum ShardRequest {
     /// raises the awaited log index to at least its own applied index.
     Admin(AdminRequest),
     /// Requests an endless stream of keyspace events, which [`Node::hear_key_events`] decodes.
-    KeyEvents(Start),
+    KeyEvents(StartPosition),
     /// Requests the slot that divides the data of the given slots roughly in half, and the total
     /// size of that data in bytes.
     Median(Slots),
@@ -159,7 +159,7 @@ impl ShardRequest {
     }
 }
 
-impl Machine {
+impl ShardHost {
     /// Sends an administrative request to a local or remote member of `shard`. The reply to
     /// [`AdminRequest::ClusterStatus`] contains the leader's view of the group, but no metrics.
     ///

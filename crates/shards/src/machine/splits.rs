@@ -16,7 +16,7 @@ use quorate_api::{AdminReply, Api as _, Error};
 use quorate_node::planted::{self, PlantedBug};
 use quorate_node::shards::{Layout, ShardSplitPhase, SplitDecision, SplitReport};
 
-use super::Machine;
+use super::ShardHost;
 use super::split_phase::Phase;
 use crate::member::REPORT_EVERY;
 
@@ -27,7 +27,7 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// any node that has seen the new shard commit an entry can complete the split instead.
 const ADOPTION_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(machine: Machine) {
+pub(super) async fn run(machine: ShardHost) {
     let mut changes = machine.changes();
     while !machine.0.is_draining.get() {
         if let Some(layout) = machine.layout() {
@@ -43,7 +43,7 @@ pub(super) async fn run(machine: Machine) {
     }
 }
 
-impl Machine {
+impl ShardHost {
     /// Returns the local member's report on the most recent split that involved `group`.
     pub fn split_report(&self, group: ShardId) -> Option<SplitReport> {
         if group == ShardId::ROOT {

@@ -10,13 +10,13 @@ use quorate_api::placement::{DesiredRole, LayoutStatus, ReportedLoad};
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::status::Role;
 use quorate_node::Node;
-use quorate_node::shards::Row;
+use quorate_node::shards::ShardStatusRow;
 
 use super::overview::ClusterOverview;
-use super::{Machine, growth};
+use super::{ShardHost, growth};
 use crate::member::Member;
 
-impl Machine {
+impl ShardHost {
     /// Returns the node's status: the root group's status, an entry for each shard, and metrics
     /// that are aggregated over all local members.
     pub fn status(&self) -> Status {
@@ -124,7 +124,7 @@ impl Machine {
     }
 
     /// Returns the status of each serving local member, for the report to the root group's leader.
-    pub(super) fn rows(&self, overview: &ClusterOverview) -> BTreeMap<ShardId, Row> {
+    pub(super) fn rows(&self, overview: &ClusterOverview) -> BTreeMap<ShardId, ShardStatusRow> {
         let row = |member: &Member| {
             let shard = member.shard();
             let report = member.report();
@@ -145,7 +145,7 @@ impl Machine {
             let archive = self.0.watermarks.borrow().row(shard, &status);
             let is_in_split = growth::is_in_split(report.split.as_ref());
             let stalled = report.stalled.clone();
-            let row = Row {
+            let row = ShardStatusRow {
                 status,
                 successors,
                 stalled,

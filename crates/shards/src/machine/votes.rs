@@ -20,7 +20,7 @@ const UNREACHABLE_MS: u64 = 3000;
 
 /// A membership change that a shard's leader applies to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum MembershipStep {
     /// The member becomes a voter once it has caught up with the leader's log.
     Promote,
     Demote,
@@ -44,7 +44,7 @@ pub(super) fn next_step<'a>(
     overview: &'a ClusterOverview,
     shard: ShardId,
     report: &'a ShardReport,
-) -> Option<(Step, &'a MemberStatus)> {
+) -> Option<(MembershipStep, &'a MemberStatus)> {
     if overview.is_root_swapping && !overview.has_placement() {
         return None;
     }
@@ -69,24 +69,27 @@ impl<'a> MembershipDiff<'a> {
         row.alive && !self.report.stalled.contains(&row.id)
     }
 
-    fn step_for(&self, row: &'a MemberStatus) -> Option<(Step, &'a MemberStatus)> {
+    fn step_for(&self, row: &'a MemberStatus) -> Option<(MembershipStep, &'a MemberStatus)> {
         let has_surplus =
             self.voters > self.wanted_voters || planted::is(PlantedBug::MoveTakesVoteFirst);
         let cannot_leave = row.silent_ms >= UNREACHABLE_MS || self.report.stalled.contains(&row.id);
         let step = match self.wanted(row) {
-            None => Some(Step::Remove),
+            None => Some(MembershipStep::Remove),
             Some(DesiredRole::Voter) if row.voter => None,
             Some(DesiredRole::Voter) => return self.step_for_future_voter(row),
             Some(_) if row.voter && planted::is(PlantedBug::ShardsKeepVotes) => None,
-            Some(_) if row.voter => has_surplus.then_some(Step::Demote),
-            Some(_) if row.wish == Wish::Vote => Some(Step::Demote),
-            Some(DesiredRole::Nothing) => cannot_leave.then_some(Step::Remove),
+            Some(_) if row.voter => has_surplus.then_some(MembershipStep::Demote),
+            Some(_) if row.wish == Wish::Vote => Some(MembershipStep::Demote),
+            Some(DesiredRole::Nothing) => cannot_leave.then_some(MembershipStep::Remove),
             Some(DesiredRole::Learner) => None,
         };
         Some((step?, row))
     }
 
-    fn step_for_future_voter(&self, new: &'a MemberStatus) -> Option<(Step, &'a MemberStatus)> {
+    fn step_for_future_voter(
+        &self,
+        new: &'a MemberStatus,
+    ) -> Option<(MembershipStep, &'a MemberStatus)> {
         assert!(!new.voter, "only a learner can be promoted or replace a voter");
         let rows = self.report.status.members.iter();
         let others = rows.filter(|row| row.node != new.node && has_or_gets_vote(row)).count();
@@ -99,10 +102,12 @@ impl<'a> MembershipDiff<'a> {
             .filter(|old| can_swap && (others >= self.wanted_voters || !self.is_healthy(old)));
         let has_caught_up = new.alive && self.report.caught_up.contains(&new.id);
         match replaced {
-            Some(old) if has_caught_up => Some((Step::SwapWith(new.node), old)),
+            Some(old) if has_caught_up => Some((MembershipStep::SwapWith(new.node), old)),
             // Withdraws a pending promotion, which would add a voter instead of replacing one.
-            Some(_) if new.wish == Wish::Vote => Some((Step::Demote, new)),
-            None if new.wish != Wish::Vote && others < VOTERS_MAX => Some((Step::Promote, new)),
+            Some(_) if new.wish == Wish::Vote => Some((MembershipStep::Demote, new)),
+            None if new.wish != Wish::Vote && others < VOTERS_MAX => {
+                Some((MembershipStep::Promote, new))
+            }
             Some(_) | None => None,
         }
     }
@@ -185,7 +190,7 @@ pub(super) mod tests {
             ..ShardReport::default()
         };
         match next_step(overview, ShardId::FIRST, &report) {
-            Some((Step::SwapWith(new), old)) => {
+            Some((MembershipStep::SwapWith(new), old)) => {
                 format!("Swap {} {}", old.id, char::from(u8::try_from(new).unwrap()))
             }
             Some((step, row)) => format!("{step:?} {}", row.id),

@@ -25,7 +25,7 @@ struct Transfer {
 
 /// The most recently reported progress of a [`Transfer`].
 #[derive(Clone, Copy, Debug)]
-struct Sample {
+struct ProgressSample {
     /// How far the target node lags behind the log: in entries for a move, and in bytes for a
     /// split. `u64::MAX` until the target has received its snapshot.
     missing: u64,
@@ -38,7 +38,7 @@ struct Sample {
     progressed_at: Mono,
 }
 
-impl Sample {
+impl ProgressSample {
     fn first(now: Mono) -> Self {
         Self {
             missing: u64::MAX,
@@ -68,7 +68,7 @@ impl Sample {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Watchdog(BTreeMap<Transfer, Sample>);
+pub(super) struct Watchdog(BTreeMap<Transfer, ProgressSample>);
 
 impl Watchdog {
     /// Samples the progress of all data transfers. Returns a message for the operator if a transfer
@@ -82,7 +82,7 @@ impl Watchdog {
             let missing = missing.unwrap_or(u64::MAX);
             let load = overview.table.loads.get(&transfer.target);
             let arriving_bytes = load.map_or(0, |load| load.arriving_bytes);
-            let mut sample = before.get(&transfer).copied().unwrap_or(Sample::first(now));
+            let mut sample = before.get(&transfer).copied().unwrap_or(ProgressSample::first(now));
             sample.update(missing, arriving_bytes, now);
             if awaited < awaited_before {
                 // A completed snapshot of another shard also lowers the target's byte count.
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_snapshot_that_keeps_restarting_stops_counting_as_progress() {
         let second = |second| Mono(Duration::from_secs(second));
-        let mut sample = Sample::first(second(0));
+        let mut sample = ProgressSample::first(second(0));
         for time in 1..100 {
             sample.update(u64::MAX, time % 10, second(time));
         }

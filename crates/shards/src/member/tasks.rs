@@ -38,26 +38,26 @@ fn lanes_max(name: &str) -> u16 {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum WorkerKind {
     Normal,
     Background,
     Gathering,
 }
 
-type OpenLane = Mutex<Box<dyn Lane>>;
+type SharedWorker = Mutex<Box<dyn Lane>>;
 /// Identifies a shared worker thread by its name, its kind, and its index among the threads with
 /// that name and kind.
-type LaneKey = (String, Kind, u16);
+type WorkerKey = (String, WorkerKind, u16);
 
 /// The pool of worker threads that all shards of a node share.
 #[derive(Clone, Default)]
-pub(crate) struct SharedLanes(Arc<Mutex<BTreeMap<LaneKey, Weak<OpenLane>>>>);
+pub(crate) struct WorkerPool(Arc<Mutex<BTreeMap<WorkerKey, Weak<SharedWorker>>>>);
 
 /// Wraps the process's [`Tasks`] for one shard member, adding log context and cancellation.
 #[derive(Clone)]
 pub(super) struct ShardTasks {
     inner: Arc<dyn Tasks>,
-    lanes: SharedLanes,
+    lanes: WorkerPool,
     shard: ShardId,
     span: Span,
     /// The thread that started the member. An environment without threads runs the member there.
@@ -101,10 +101,10 @@ impl StopSignal {
 }
 
 /// A handle that acquires its shared worker thread when the first job is submitted.
-struct LazyLane {
+struct LazyWorker {
     tasks: ShardTasks,
-    key: LaneKey,
-    lane: OnceCell<Arc<OpenLane>>,
+    key: WorkerKey,
+    lane: OnceCell<Arc<SharedWorker>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -112,7 +112,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ShardTasks {
-    pub(super) fn new(inner: Arc<dyn Tasks>, lanes: SharedLanes, shard: ShardId) -> Self {
+    pub(super) fn new(inner: Arc<dyn Tasks>, lanes: WorkerPool, shard: ShardId) -> Self {
         // The span has the error level, so that log lines include the shard ID at every log level.
         let span = tracing::error_span!(parent: None, "shard", shard = shard.0);
         Self {
@@ -151,19 +151,19 @@ impl ShardTasks {
 
     /// Returns a handle to a shared worker thread called `name`. A shard is always assigned the
     /// same thread, so the shard's jobs run in submission order.
-    fn lazy_lane(&self, name: &str, kind: Kind) -> Box<dyn Lane> {
+    fn lazy_lane(&self, name: &str, kind: WorkerKind) -> Box<dyn Lane> {
         let key = (name.to_owned(), kind, self.shard.0 % lanes_max(name));
-        Box::new(LazyLane { tasks: self.clone(), key, lane: OnceCell::new() })
+        Box::new(LazyWorker { tasks: self.clone(), key, lane: OnceCell::new() })
     }
 
-    fn open(&self, key: &LaneKey) -> Arc<OpenLane> {
+    fn open(&self, key: &WorkerKey) -> Arc<SharedWorker> {
         let mut lanes = lock(&self.lanes.0);
         lanes.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
             let (name, kind, _) = key;
             let lane = Arc::new(Mutex::new(match kind {
-                Kind::Normal => self.inner.lane(name),
-                Kind::Background => self.inner.background_lane(name),
-                Kind::Gathering => self.inner.gathering_lane(name),
+                WorkerKind::Normal => self.inner.lane(name),
+                WorkerKind::Background => self.inner.background_lane(name),
+                WorkerKind::Gathering => self.inner.gathering_lane(name),
             }));
             lanes.insert(key.clone(), Arc::downgrade(&lane));
             lane
@@ -190,15 +190,15 @@ impl Tasks for ShardTasks {
     }
 
     fn lane(&self, name: &str) -> Box<dyn Lane> {
-        self.lazy_lane(name, Kind::Normal)
+        self.lazy_lane(name, WorkerKind::Normal)
     }
 
     fn background_lane(&self, name: &str) -> Box<dyn Lane> {
-        self.lazy_lane(name, Kind::Background)
+        self.lazy_lane(name, WorkerKind::Background)
     }
 
     fn gathering_lane(&self, name: &str) -> Box<dyn Lane> {
-        self.lazy_lane(name, Kind::Gathering)
+        self.lazy_lane(name, WorkerKind::Gathering)
     }
 
     fn usage(&self) -> Option<Usage> {
@@ -206,13 +206,13 @@ impl Tasks for ShardTasks {
     }
 }
 
-impl LazyLane {
+impl LazyWorker {
     fn lane(&self) -> MutexGuard<'_, Box<dyn Lane>> {
         lock(self.lane.get_or_init(|| self.tasks.open(&self.key)))
     }
 }
 
-impl Lane for LazyLane {
+impl Lane for LazyWorker {
     fn submit(&self, job: Job) {
         let span = self.tasks.span();
         let job = self.tasks.stop.track(job);

@@ -9,7 +9,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, AdminRequest, Api, Error, Status};
 use quorate_env::Env;
 
-use crate::Machine;
+use crate::ShardHost;
 
 type Outcome = Result<AdminReply, Error>;
 
@@ -35,7 +35,7 @@ async fn join_all(mut requests: Vec<AdminFuture>) -> Vec<Outcome> {
 }
 
 /// Returns the IDs of all shards in the shard map, excluding the root group.
-fn shards(machine: &Machine) -> impl Iterator<Item = ShardId> + use<> {
+fn shards(machine: &ShardHost) -> impl Iterator<Item = ShardId> + use<> {
     (1..=machine.layout().map_or(0, |layout| layout.map.count())).map(ShardId)
 }
 
@@ -43,7 +43,7 @@ fn shards(machine: &Machine) -> impl Iterator<Item = ShardId> + use<> {
 /// voters, and this node is not one of them. Every acknowledged write is then on a follower, even
 /// if the shard has lost a voter since its last report. A local learner is not queried, because it
 /// may be about to be removed and would then never receive the leader's response.
-fn has_a_replica_elsewhere(machine: &Machine, shard: ShardId) -> bool {
+fn has_a_replica_elsewhere(machine: &ShardHost, shard: ShardId) -> bool {
     let table = machine.root().table();
     let members = table.shards.get(&shard).into_iter().flat_map(|row| &row.status.members);
     let is_voter =
@@ -58,7 +58,7 @@ fn has_a_replica_elsewhere(machine: &Machine, shard: ShardId) -> bool {
 /// includes every write acknowledged to this node's clients.
 pub(super) fn wait(
     env: &Env,
-    machine: &Machine,
+    machine: &ShardHost,
     index: u64,
     replicas: u64,
     timeout_ms: u64,
@@ -116,7 +116,7 @@ pub(super) fn wait(
 
 /// Sends `SCRIPT KILL` to every group, and succeeds if any group has killed a script. Otherwise an
 /// error from a group that could not respond takes precedence over a negative reply.
-pub(super) fn kill_script(machine: &Machine) -> AdminFuture {
+pub(super) fn kill_script(machine: &ShardHost) -> AdminFuture {
     let mut requests = vec![machine.root().administer(AdminRequest::KillScript)];
     for shard in shards(machine) {
         let machine = machine.clone();

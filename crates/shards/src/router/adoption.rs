@@ -11,13 +11,13 @@ use quorate_api::scope::{Request, Resubmission, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Error};
 
-use super::backlog::Phase;
+use super::backlog::QueueState;
 use super::client::{Client, position_of};
 use super::exchange::SessionSettings;
 use super::part::State;
 use super::routes::{ROOT_UPSTREAM, Routes};
-use super::saved_request::{SavedRequest, Work};
-use super::submission::Submission;
+use super::saved_request::{RequestBody, SavedRequest};
+use super::submission::ClientRequest;
 
 impl Client {
     /// Takes over the client's session on the root group. `blocking` is a copy of the session's
@@ -33,12 +33,12 @@ impl Client {
         assert!(self.sessions.root.is_none(), "the router takes over a session only once");
         assert!(self.queue.is_empty(), "no request is routed before the session is taken over");
         for remaining in (0..root.outstanding()).rev() {
-            let mut submission = Submission::without_request(State::Sent(ROOT_UPSTREAM));
+            let mut submission = ClientRequest::without_request(State::Sent(ROOT_UPSTREAM));
             submission.changes_shared_state = remaining >= since_shared_change;
             if remaining == 0
                 && let Some(saved) = blocking.take()
             {
-                submission = Submission::new(saved, submission.parts);
+                submission = ClientRequest::new(saved, submission.parts);
             }
             let part_id = (self.next_sequence(), 0);
             self.sessions.find_or_insert(ROOT_UPSTREAM, ShardId::ROOT).sent.push_back(part_id);
@@ -47,7 +47,7 @@ impl Client {
         // The first split may have taken effect since these requests were submitted.
         if !self.queue.is_empty() && routes.layout.has_shards() {
             for group in routes.shards().chain([ShardId::ROOT]) {
-                self.backlog.enter(group, Phase::KeysMoved);
+                self.backlog.enter(group, QueueState::KeysMoved);
             }
         }
         // Wake the front-end task so that it polls again and registers its waker with the router.
@@ -72,15 +72,15 @@ impl Client {
             // The remaining timeout of a blocking command is unknown here.
             Request::Command(call) if call.spec.may_wait(call.args.as_args()) => return,
             Request::Command(call) => routes.buffer_pool.save(&call.as_call()),
-            Request::Transaction(transaction) => Work::Transaction(Box::new(transaction)),
+            Request::Transaction(transaction) => RequestBody::Transaction(Box::new(transaction)),
         };
         let caller =
             Rc::new(SessionSettings { consistency, acl_version: Some(acl_version), sender });
         let tracked = self.keys_to_track(&work);
         let saved = SavedRequest { work, caller, tracked, blocked: None };
-        let parts = Submission::without_request(State::Sent(ROOT_UPSTREAM)).parts;
+        let parts = ClientRequest::without_request(State::Sent(ROOT_UPSTREAM)).parts;
         if let Some(submission) = self.queue.get_mut(position) {
-            *submission = Submission::new(saved, parts);
+            *submission = ClientRequest::new(saved, parts);
         }
     }
 }

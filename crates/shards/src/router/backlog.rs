@@ -10,7 +10,7 @@ use quorate_api::shards::ShardId;
 
 use super::group_set::GroupSet;
 use super::retry_timer::RetryClock;
-use super::upstream_sessions::PartId;
+use super::upstream_sessions::RequestPartId;
 
 /// What must happen before a queue may send its parts. Each phase includes the duties of the phases
 /// above it, so an event never moves a queue to a lower phase.
@@ -25,7 +25,7 @@ use super::upstream_sessions::PartId;
 /// | `Rejected`, `KeysMoved` | no response is outstanding, and the parts are replayed | `Open` |
 /// | `Open` | the queue is empty | no queue |
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+pub(super) enum QueueState {
     /// The queue sends its parts in order, as soon as the first part has a route.
     #[default]
     Open,
@@ -40,9 +40,9 @@ pub(super) enum Phase {
 
 #[derive(Default)]
 pub(super) struct Queue {
-    pub(super) phase: Phase,
+    pub(super) phase: QueueState,
     /// The client's held parts for the shard, in request order.
-    pub(super) held: BTreeSet<PartId>,
+    pub(super) held: BTreeSet<RequestPartId>,
     /// The sequence number of the oldest request that the shard has rejected since the last replay.
     pub(super) first_rejected: Option<u64>,
 }
@@ -54,7 +54,7 @@ pub(super) struct Backlog {
     pub(super) is_due: bool,
     pub(super) clock: RetryClock,
     /// The parts whose unread responses may have paused their shards, in the order of arrival.
-    pub(super) large_responses: VecDeque<PartId>,
+    pub(super) large_responses: VecDeque<RequestPartId>,
     /// The size of the unread responses that no longer pause their shards, so that a drain can end.
     pub(super) unpaused_bytes: usize,
     /// How often a replay has examined a request, or a part has left its queue.
@@ -69,7 +69,7 @@ impl Backlog {
     }
 
     pub(super) fn is_draining(&self, shard: ShardId) -> bool {
-        self.queues.get(&shard).is_some_and(|queue| queue.phase != Phase::Open)
+        self.queues.get(&shard).is_some_and(|queue| queue.phase != QueueState::Open)
     }
 
     /// Makes the router advance the queues, if there are any.
@@ -80,7 +80,7 @@ impl Backlog {
 
     /// Stops direct sending to `shard`, and returns the shard's queue in `phase` or a higher phase.
     #[cold]
-    pub(super) fn enter(&mut self, shard: ShardId, phase: Phase) -> &mut Queue {
+    pub(super) fn enter(&mut self, shard: ShardId, phase: QueueState) -> &mut Queue {
         self.is_due = true;
         let queue = self.queues.entry(shard).or_default();
         queue.phase = queue.phase.max(phase);
@@ -88,8 +88,8 @@ impl Backlog {
     }
 
     /// Queues a part that was sent to `shard` before, and must be sent again.
-    pub(super) fn hold_rejected(&mut self, shard: ShardId, part_id @ (sequence, _): PartId) {
-        let queue = self.enter(shard, Phase::Rejected);
+    pub(super) fn hold_rejected(&mut self, shard: ShardId, part_id @ (sequence, _): RequestPartId) {
+        let queue = self.enter(shard, QueueState::Rejected);
         queue.held.insert(part_id);
         queue.first_rejected = Some(queue.first_rejected.map_or(sequence, |it| it.min(sequence)));
     }
@@ -101,7 +101,7 @@ impl Backlog {
 
     /// Records a large response, and forgets the responses that precede the request `oldest`.
     #[inline(never)]
-    pub(super) fn record_large_response(&mut self, part_id: PartId, oldest: u64) {
+    pub(super) fn record_large_response(&mut self, part_id: RequestPartId, oldest: u64) {
         while self.large_responses.pop_front_if(|(sequence, _)| *sequence < oldest).is_some() {}
         self.large_responses.push_back(part_id);
     }
@@ -111,11 +111,11 @@ impl Backlog {
         let queues = self.queues.iter().map(|(shard, queue)| (*shard, queue));
         let is_split_busy = queues
             .clone()
-            .any(|(shard, queue)| queue.phase == Phase::KeysMoved && busy.contains(shard));
+            .any(|(shard, queue)| queue.phase == QueueState::KeysMoved && busy.contains(shard));
         queues.filter(move |(shard, queue)| match queue.phase {
-            Phase::Open => false,
-            Phase::Draining | Phase::Rejected => busy.contains(*shard),
-            Phase::KeysMoved => is_split_busy,
+            QueueState::Open => false,
+            QueueState::Draining | QueueState::Rejected => busy.contains(*shard),
+            QueueState::KeysMoved => is_split_busy,
         })
     }
 

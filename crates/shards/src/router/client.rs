@@ -17,15 +17,15 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedArgs, Reply};
 use quorate_node::planted::{self, PlantedBug};
 
-use super::backlog::{Backlog, Phase};
+use super::backlog::{Backlog, QueueState};
 use super::exchange::{BoxedRequest, Response, SessionId, WaitState};
-use super::part::{Part, PartScope, SplitSide, State};
+use super::part::{PartScope, RequestPart, SplitSide, State};
 use super::planted::misroute;
 use super::read_pipeline::ReadPipeline;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
-use super::submission::{Kind, Parts, Submission};
+use super::submission::{ClientRequest, RequestKind, RequestParts};
 use super::tracker::Tracking;
-use super::upstream_sessions::{PartId, UpstreamSession, UpstreamSessions};
+use super::upstream_sessions::{RequestPartId, UpstreamSession, UpstreamSessions};
 use super::write_rounds::Epoch;
 
 /// The capacity to which a client's oversized request queue shrinks when it becomes empty.
@@ -33,7 +33,7 @@ const IDLE_QUEUE_CAPACITY: usize = 64;
 
 pub(super) struct Client {
     pub(super) sessions: UpstreamSessions,
-    pub(super) queue: VecDeque<Submission>,
+    pub(super) queue: VecDeque<ClientRequest>,
     /// The sequence number of the submission at the front of `queue`.
     pub(super) first_sequence: u64,
     pub(super) backlog: Backlog,
@@ -78,7 +78,7 @@ impl Client {
 
     /// Queues a request that the router has rejected, so that the client receives the error in
     /// request order.
-    pub(super) fn reject(&mut self, submission: Submission) {
+    pub(super) fn reject(&mut self, submission: ClientRequest) {
         self.queue.push_back(submission);
         self.wake();
     }
@@ -92,14 +92,16 @@ impl Client {
     /// Queues a client's request and sends its parts immediately. Holds a part instead if its shard
     /// is not connected, or has a queue in the backlog.
     #[inline]
-    pub(super) fn submit(&mut self, routes: &mut Routes, mut submission: Submission) {
+    pub(super) fn submit(&mut self, routes: &mut Routes, mut submission: ClientRequest) {
         let sequence = self.next_sequence();
-        let is_plain_write = submission.kind == Kind::Write && submission.blocked().is_none();
-        let is_plain_read = submission.kind == Kind::Read
+        let is_plain_write =
+            submission.kind == RequestKind::Write && submission.blocked().is_none();
+        let is_plain_read = submission.kind == RequestKind::Read
             && submission.blocked().is_none()
-            && matches!(submission.parts, Parts::One(_));
+            && matches!(submission.parts, RequestParts::One(_));
         let mut is_misrouted = false;
-        if let Parts::One(Part { shard, target: PartScope::One(_), .. }) = &mut submission.parts
+        if let RequestParts::One(RequestPart { shard, target: PartScope::One(_), .. }) =
+            &mut submission.parts
             && self.backlog.queues.is_empty()
         {
             let other = misroute(routes, *shard);
@@ -110,13 +112,13 @@ impl Client {
             let upstream = match routes.upstream_for(part.shard) {
                 Some(upstream) if !self.backlog.has_queue(part.shard) => upstream,
                 _ => {
-                    self.backlog.enter(part.shard, Phase::Open).held.insert((sequence, index));
+                    self.backlog.enter(part.shard, QueueState::Open).held.insert((sequence, index));
                     submission.retry_timer.start(self.backlog.clock.read(routes.env.clock.now()));
                     continue;
                 }
             };
             if part.side == SplitSide::Both {
-                self.backlog.enter(part.shard, Phase::Draining);
+                self.backlog.enter(part.shard, QueueState::Draining);
             }
             if is_plain_write && part.shard != ShardId::ROOT {
                 routes.rounds.allow_wait();
@@ -178,7 +180,7 @@ impl Client {
             Ok(_) => false,
             Err(error) => error.is_moved() && submission.saved.is_some(),
         };
-        let Submission { parts, kind, attached_scripts, retry_timer, .. } = submission;
+        let ClientRequest { parts, kind, attached_scripts, retry_timer, .. } = submission;
         let Some(part) = parts.all_mut().get_mut(index) else { return };
         if !attached_scripts.is_empty() {
             self.sessions.record_loaded_scripts(
@@ -200,7 +202,7 @@ impl Client {
                 // The member may have rejected this whole-shard read only because its replica lags
                 // behind the shard map. Retry once on the same member as a linearizable read.
                 if matches!(part.target, PartScope::Shard(_))
-                    && *kind == Kind::Read
+                    && *kind == RequestKind::Read
                     && !part.forbids_stale_read
                 {
                     part.forbids_stale_read = true;
@@ -212,11 +214,11 @@ impl Client {
             response = Err(Error::moved()).into();
         }
         part.complete(response);
-        if let Parts::Many(scatter) = parts
+        if let RequestParts::Many(scatter) = parts
             && scatter.widen(routes)
         {
             for (index, part) in scatter.parts.iter().enumerate() {
-                self.backlog.enter(part.shard, Phase::Rejected).held.insert((sequence, index));
+                self.backlog.enter(part.shard, QueueState::Rejected).held.insert((sequence, index));
             }
             return;
         }
@@ -232,7 +234,12 @@ impl Client {
 
     /// Handles a response that pauses the later responses on `upstream` until the client reads it.
     #[inline(never)]
-    fn on_large_response(&mut self, upstream: UpstreamId, id: PartId, response: &mut Response) {
+    fn on_large_response(
+        &mut self,
+        upstream: UpstreamId,
+        id: RequestPartId,
+        response: &mut Response,
+    ) {
         let next = self.sessions.find(upstream).and_then(|session| session.sent.front());
         // The client cannot read one part of a response without the other parts.
         if next.is_some_and(|next| next.0 == id.0)
@@ -257,8 +264,9 @@ impl Client {
         {
             let submission = self.queue.get(position_of(sequence, self.first_sequence));
             let can_retry = session.sent.len() <= unsent
-                || submission.is_some_and(|submission| submission.kind == Kind::Read);
-            let is_script = submission.is_some_and(|submission| submission.kind == Kind::Script);
+                || submission.is_some_and(|submission| submission.kind == RequestKind::Read);
+            let is_script =
+                submission.is_some_and(|submission| submission.kind == RequestKind::Script);
             if is_script && !can_retry && session.returns_messages {
                 routes.root.hub().report_lost_reply();
             }
@@ -276,7 +284,7 @@ impl Client {
 
     /// Returns the client's unanswered blocking command, if any. Only the last request can be one,
     /// because a front-end submits nothing after a blocking command until it is answered.
-    pub(super) fn blocking(&mut self) -> Option<&mut Submission> {
+    pub(super) fn blocking(&mut self) -> Option<&mut ClientRequest> {
         let last = self.queue.back_mut().filter(|submission| !submission.is_answered())?;
         last.blocked().is_some().then_some(last)
     }
@@ -294,7 +302,8 @@ impl Client {
         if waiting == WaitState::No {
             return;
         }
-        let Some(&Part { state: State::Sent(sent_on), .. }) = submission.parts.all().first() else {
+        let Some(&RequestPart { state: State::Sent(sent_on), .. }) = submission.parts.all().first()
+        else {
             return;
         };
         if sent_on != upstream {
@@ -315,7 +324,7 @@ impl Client {
     /// backlog instead if the command is held in the router.
     pub(super) fn end_wait(&mut self, routes: &mut Routes) {
         let Some(submission) = self.blocking() else { return };
-        let Some(&Part { state: State::Sent(upstream), shard, .. }) =
+        let Some(&RequestPart { state: State::Sent(upstream), shard, .. }) =
             submission.parts.all().first()
         else {
             return self.backlog.schedule();
@@ -328,7 +337,7 @@ impl Client {
     }
 
     pub(super) fn cut_short(&mut self, routes: &mut Routes) {
-        if let Some(blocked) = self.blocking().and_then(Submission::blocked) {
+        if let Some(blocked) = self.blocking().and_then(ClientRequest::blocked) {
             blocked.is_cancelled = true;
             self.end_wait(routes);
         }
@@ -336,7 +345,7 @@ impl Client {
 
     pub(super) fn is_waiting(&mut self) -> bool {
         self.blocking()
-            .and_then(Submission::blocked)
+            .and_then(ClientRequest::blocked)
             .is_some_and(|blocked| blocked.waiting != WaitState::No)
             || self.sessions.root.as_ref().is_some_and(|root| root.is_waiting())
     }
@@ -370,9 +379,9 @@ impl Client {
             self.poll_root(routes, cx);
         }
         self.swap_responses_if_planted();
-        let is_answered = || self.queue.front().is_some_and(Submission::is_answered);
+        let is_answered = || self.queue.front().is_some_and(ClientRequest::is_answered);
         let may_deliver = !self.read_pipeline.must_wait(is_answered, &*routes.env.clock, cx);
-        let Some(Submission { saved, parts, kind, changes_shared_state, .. }) =
+        let Some(ClientRequest { saved, parts, kind, changes_shared_state, .. }) =
             self.queue.pop_front_if(|first| may_deliver && first.is_answered())
         else {
             if self.waker.as_ref().is_none_or(|waker| !waker.will_wake(cx.waker())) {
@@ -386,12 +395,12 @@ impl Client {
             self.queue.shrink_to(IDLE_QUEUE_CAPACITY);
         }
         Poll::Ready(match parts {
-            Parts::One(Part { state: State::Answered(mut response), .. }) => {
+            RequestParts::One(RequestPart { state: State::Answered(mut response), .. }) => {
                 publish_messages(routes, &mut response);
                 (response, changes_shared_state)
             }
-            Parts::One(_) => unreachable!("it is answered"),
-            Parts::Many(scatter) => (scatter.into_response(kind, routes), false),
+            RequestParts::One(_) => unreachable!("it is answered"),
+            RequestParts::Many(scatter) => (scatter.into_response(kind, routes), false),
         })
     }
 
@@ -426,7 +435,7 @@ impl Client {
     fn poll_root_wait_status(&mut self, routes: &mut Routes) {
         let is_new = self
             .blocking()
-            .and_then(Submission::blocked)
+            .and_then(ClientRequest::blocked)
             .is_some_and(|blocked| blocked.waiting == WaitState::No);
         if is_new
             && let Some(root) = &self.sessions.root
@@ -456,9 +465,9 @@ impl Client {
     /// reject. The router must retry such a write even after the client has disconnected.
     pub(super) fn has_pending_writes(&self) -> bool {
         let is_open =
-            |part: &Part| part.answer().is_none() && part.scope() != Some(FullScope::ROOT);
+            |part: &RequestPart| part.answer().is_none() && part.scope() != Some(FullScope::ROOT);
         self.queue.iter().any(|submission| {
-            submission.kind != Kind::Read
+            submission.kind != RequestKind::Read
                 && submission.saved.as_ref().is_some_and(|saved| saved.blocked.is_none())
                 && submission.parts.all().iter().any(is_open)
         })

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use quorate_api::shards::ShardId;
 
-use super::backlog::Phase;
+use super::backlog::QueueState;
 use super::client::{Client, discard};
 use super::exchange::{Batch, BoxedRequest, Event, Exchange, Request, SessionId, WaitState};
 use super::layout::Layout;
@@ -171,7 +171,9 @@ impl ClientTable {
         }
         self.with_all(|client, _| {
             if !client.queue.is_empty() {
-                changed.iter().for_each(|shard| _ = client.backlog.enter(*shard, Phase::KeysMoved));
+                changed
+                    .iter()
+                    .for_each(|shard| _ = client.backlog.enter(*shard, QueueState::KeysMoved));
                 client.backlog.schedule();
             }
         });
@@ -231,7 +233,7 @@ impl ClientTable {
         }
         self.with_all(|client, routes| {
             if client.sessions.find(upstream).is_some_and(|session| !session.sent.is_empty()) {
-                client.backlog.enter(shard, Phase::Draining);
+                client.backlog.enter(shard, QueueState::Draining);
                 client.end_wait(routes);
             }
         });

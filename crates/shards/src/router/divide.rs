@@ -10,8 +10,8 @@ use quorate_api::scope::{FullScope, Scope};
 use quorate_api::{Args, Call, OwnedArgs, OwnedCall, Reply, Spec, Transaction};
 
 use super::layout::Layout;
-use super::part::{Part, PartScope, SplitSide, first_slot_of};
-use super::saved_request::Work;
+use super::part::{PartScope, RequestPart, SplitSide, first_slot_of};
+use super::saved_request::RequestBody;
 
 /// A key of a request.
 pub(super) struct Key<'a> {
@@ -21,7 +21,7 @@ pub(super) struct Key<'a> {
 }
 
 /// Returns all keys of `work` in the order of their positions.
-pub(super) fn keys_of<'a>(work: &'a Work) -> Vec<Key<'a>> {
+pub(super) fn keys_of<'a>(work: &'a RequestBody) -> Vec<Key<'a>> {
     let mut keys = Vec::new();
     let mut start = 0;
     let mut add = |Call { db, spec, args, .. }: Call<'a>| {
@@ -30,8 +30,8 @@ pub(super) fn keys_of<'a>(work: &'a Work) -> Vec<Key<'a>> {
         start += args.len();
     };
     match work {
-        Work::Command(command) => add(command.as_call()),
-        Work::Transaction(transaction) => {
+        RequestBody::Command(command) => add(command.as_call()),
+        RequestBody::Transaction(transaction) => {
             transaction.calls.iter().map(OwnedCall::as_call).for_each(add);
         }
     }
@@ -39,7 +39,7 @@ pub(super) fn keys_of<'a>(work: &'a Work) -> Vec<Key<'a>> {
 }
 
 /// Groups `keys` so that the planned split separates no group, and returns one part per group.
-pub(super) fn parts(layout: &Rc<Layout>, keys: &[Key<'_>]) -> Vec<Part> {
+pub(super) fn parts(layout: &Rc<Layout>, keys: &[Key<'_>]) -> Vec<RequestPart> {
     let mut groups = BTreeMap::<_, (FullScope, Vec<usize>)>::new();
     for &Key { position, db, name } in keys {
         let own = layout.map.namespaces().scope_of_key(db, name);
@@ -56,7 +56,7 @@ pub(super) fn parts(layout: &Rc<Layout>, keys: &[Key<'_>]) -> Vec<Part> {
     }
     let part = |((_, _, moves), (scope, positions))| {
         let side = if moves { SplitSide::Child } else { SplitSide::Parent };
-        Part::for_scope(layout, scope, |_| side).with_keys(positions)
+        RequestPart::for_scope(layout, scope, |_| side).with_keys(positions)
     };
     groups.into_iter().map(part).collect()
 }
@@ -105,7 +105,7 @@ impl CommandStarts {
 
     /// Merges the `EXEC` replies of all `parts` into one reply per command. Returns `None` if a
     /// command has succeeded in one part and failed in another.
-    pub(super) fn merge(&self, lists: Vec<Vec<Reply>>, parts: &[Part]) -> Option<Reply> {
+    pub(super) fn merge(&self, lists: Vec<Vec<Reply>>, parts: &[RequestPart]) -> Option<Reply> {
         let mut all = vec![None; self.0.len()];
         for (replies, part) in lists.into_iter().zip(parts) {
             let PartScope::Keys(_, positions) = &part.target else { return None };

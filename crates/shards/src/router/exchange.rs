@@ -21,7 +21,7 @@ use quorate_api::{
 use quorate_keyspace::reply_size::bytes_of;
 use tokio::sync::oneshot;
 
-use super::group::Report;
+use super::group::MemberReport;
 
 /// Identifies a client session, both in the router and on the threads of the shard members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -114,7 +114,7 @@ pub(super) struct Response {
     /// How long the command ran on worker threads. Zero if the command ran on the event loop.
     pub(super) execution_time: Duration,
     /// Counts a large response against the memory limits until the front-end reads the response.
-    pub(super) reservation: Option<Reservation>,
+    pub(super) reservation: Option<UnreadBytesGuard>,
     /// The Pub/Sub messages of the request's scripts, which the router must publish.
     pub(super) messages: Box<[Message]>,
 }
@@ -149,7 +149,7 @@ pub(super) enum Event {
     Answer(Response),
     Waiting(WaitState),
     /// Invalidates the listed keys in the client's cache, or all keys if the list is `None`.
-    Invalidation(Option<Vec<Bytes>>, Reservation),
+    Invalidation(Option<Vec<Bytes>>, UnreadBytesGuard),
     /// The stream IDs after which the session's blocked `XREAD` waits. A retry uses these IDs,
     /// because another member could resolve `$` to a later ID and skip entries.
     Resolved(OwnedArgs),
@@ -193,7 +193,7 @@ pub(super) struct State {
     /// The indexes of the sessions that the relay must poll. For a remote member, the router's
     /// exchange instead lists the ticket numbers of the large responses that clients have read.
     pub(super) woken: Vec<usize>,
-    pub(super) report: Report,
+    pub(super) report: MemberReport,
     /// The member's side of the exchange has closed. Requests that remain in `batches` never
     /// reached the member.
     pub(super) is_member_closed: bool,
@@ -356,10 +356,10 @@ impl SessionWaker {
 
     /// Counts `bytes` as unread, for both the session and the node, until the returned reservation
     /// is dropped.
-    pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
+    pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> UnreadBytesGuard {
         self.unread_bytes.fetch_add(bytes, Ordering::SeqCst);
         let charge = Some(Box::new(self.node_unread_bytes.charge(bytes)));
-        Reservation { signal: Arc::clone(self), bytes, is_read: false, charge }
+        UnreadBytesGuard { signal: Arc::clone(self), bytes, is_read: false, charge }
     }
 
     /// Counts `bytes` as unread until the returned reservation is dropped. The drop also appends
@@ -368,7 +368,7 @@ impl SessionWaker {
         exchange: &Arc<Exchange>,
         index: usize,
         bytes: usize,
-    ) -> Reservation {
+    ) -> UnreadBytesGuard {
         let signal = Self::new(exchange, index);
         signal.is_paused.store(true, Ordering::SeqCst);
         signal.reserve(bytes)
@@ -392,7 +392,7 @@ impl Wake for SessionWaker {
 /// A guard that counts the bytes of a response or invalidation as unread until it is dropped.
 /// Dropping the guard may lock the exchange, so never drop it while holding that lock.
 #[derive(Debug)]
-pub(super) struct Reservation {
+pub(super) struct UnreadBytesGuard {
     signal: Arc<SessionWaker>,
     pub(super) bytes: usize,
     /// The response belongs to a read, so the client's node may replace the response with an error
@@ -401,7 +401,7 @@ pub(super) struct Reservation {
     charge: Option<Box<Charge>>,
 }
 
-impl Reservation {
+impl UnreadBytesGuard {
     /// Stops counting the bytes against this node's memory limit. The bytes still count against
     /// their session's limit.
     pub(super) fn release_node_budget(&mut self) {
@@ -420,7 +420,7 @@ impl Reservation {
     }
 }
 
-impl Drop for Reservation {
+impl Drop for UnreadBytesGuard {
     fn drop(&mut self) {
         self.release_node_budget();
         self.release_session_budget();

@@ -9,10 +9,10 @@ use quorate_api::backup::ExportOptions;
 use quorate_api::shards::ShardId;
 use quorate_api::{Backup, Consistency, Error};
 use quorate_env::Env;
-use quorate_rdb::Joiner;
+use quorate_rdb::FileMerger;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
-use crate::Machine;
+use crate::ShardHost;
 use crate::machine::backups::in_group;
 use crate::machine::requests::ChunkReceiver;
 
@@ -41,7 +41,7 @@ impl RdbStream {
 /// Implements [`Api::export`](quorate_api::Api::export) for a sharded cluster.
 pub(super) async fn export(
     env: Env,
-    machine: Machine,
+    machine: ShardHost,
     export: ExportOptions,
     consistency: Consistency,
 ) -> Result<Backup, Error> {
@@ -75,7 +75,7 @@ async fn join(
     files: Vec<RdbStream>,
     output: &Sender<Result<Bytes, Error>>,
 ) -> Option<()> {
-    let mut joiner = Joiner::new(&first_pieces);
+    let mut joiner = FileMerger::new(&first_pieces);
     for (mut piece, mut file) in first_pieces.into_iter().zip(files) {
         // An empty chunk marks the end of a group's file.
         while !piece.is_empty() {

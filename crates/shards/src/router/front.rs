@@ -1,8 +1,8 @@
 //! The router of a front thread (`docs/design/shards.md`).
 //!
 //! Such a router has its own upstreams, and follows splits and moves like another node's router.
-//! The [`Machine`] stays on the main thread, which publishes a [`View`] of the machine and opens
-//! upstreams on request. The root group is one more upstream, for scripts without keys.
+//! The [`ShardHost`] stays on the main thread, which publishes a [`RoutingSnapshot`] of the machine
+//! and opens upstreams on request. The root group is one more upstream, for scripts without keys.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,25 +22,25 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::exchange::Exchange;
 use super::group::RootServices;
 use super::session::RoutedSession;
-use super::shard_access::{ConnectFuture, Host, LocalMember, ShardAccess};
+use super::shard_access::{ConnectFuture, LocalMember, NodeShardAccess, ShardAccess};
 use super::shared::{NodeState, RECHECK_INTERVAL, RouterState};
-use super::{Clients, relay, remote};
-use crate::Machine;
+use super::{SessionFactory, relay, remote};
+use crate::ShardHost;
 
 /// Work that a front thread delegates to the main thread.
-type Job = Box<dyn FnOnce(&Host) + Send>;
+type Job = Box<dyn FnOnce(&NodeShardAccess) + Send>;
 
 /// A copy of the machine's state. An outdated copy is safe, because a shard rejects requests for
 /// data that the shard no longer owns.
-struct View {
+struct RoutingSnapshot {
     layout: Option<Arc<Layout>>,
     members: Vec<(ShardId, LocalMember)>,
     caches: Arc<PrefixSet>,
     format: u64,
 }
 
-impl View {
-    fn of(host: &Host) -> Self {
+impl RoutingSnapshot {
+    fn of(host: &NodeShardAccess) -> Self {
         let shards = host.machine.members().into_iter().map(|member| member.shard());
         let members = shards.map(|shard| (shard, host.local(shard))).collect();
         let root = host.machine.root();
@@ -57,7 +57,7 @@ impl View {
 #[derive(Clone)]
 pub struct MainThread {
     env: Env,
-    view: watch::Receiver<View>,
+    view: watch::Receiver<RoutingSnapshot>,
     /// Holding a sender keeps the channel open after the node has stopped, which a router requires.
     route_changes: watch::Sender<()>,
     /// The jobs for the main thread: at most a few for each shard, and large values to be freed.
@@ -77,11 +77,11 @@ impl std::fmt::Debug for MainThread {
 impl MainThread {
     /// Returns a handle for front threads, and the task that serves them on the calling thread. The
     /// layout of `machine` must have at least one shard.
-    pub fn new(clients: &Clients, machine: Machine) -> (Self, Task) {
+    pub fn new(clients: &SessionFactory, machine: ShardHost) -> (Self, Task) {
         let env = clients.shared.env.clone();
         let hub = machine.root().offer_hub();
-        let host = Host { env: env.clone(), machine };
-        let (published, view) = watch::channel(View::of(&host));
+        let host = NodeShardAccess { env: env.clone(), machine };
+        let (published, view) = watch::channel(RoutingSnapshot::of(&host));
         let route_changes = watch::Sender::new(());
         let route_changed = route_changes.clone();
         let (jobs, mut received) = mpsc::unbounded_channel::<Job>();
@@ -97,7 +97,7 @@ impl MainThread {
                 // The channel stays open as long as the machine exists.
                 let change = async { drop(changes.changed().await) };
                 first(first(job, change), host.env.clock.sleep(RECHECK_INTERVAL)).await;
-                let previous = published.send_replace(View::of(&host));
+                let previous = published.send_replace(RoutingSnapshot::of(&host));
                 if !previous.has_same_routes(&published.borrow()) {
                     route_changed.send_replace(());
                 }
@@ -124,7 +124,7 @@ impl MainThread {
 
     /// Runs `job` on the main thread, and then refreshes the view. Drops `job` if the node has
     /// stopped.
-    fn run(&self, job: impl FnOnce(&Host) + Send + 'static) {
+    fn run(&self, job: impl FnOnce(&NodeShardAccess) + Send + 'static) {
         drop(self.jobs.send(Box::new(job)));
     }
 }
@@ -205,18 +205,18 @@ impl RootServices for MainThread {
 }
 
 /// Routes the data commands of one front thread.
-pub struct FrontRouter {
+pub struct IoThreadRouter {
     shared: Rc<RouterState>,
     main_thread: Rc<MainThread>,
 }
 
-impl std::fmt::Debug for FrontRouter {
+impl std::fmt::Debug for IoThreadRouter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("FrontRouter")
     }
 }
 
-impl FrontRouter {
+impl IoThreadRouter {
     /// Starts a router on the calling thread.
     pub fn start(main_thread: MainThread) -> Self {
         let main_thread = Rc::new(main_thread);

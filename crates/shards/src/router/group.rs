@@ -15,7 +15,7 @@ use quorate_node::{Node, RootHub};
 /// Status that a shard member publishes periodically, so that the router can read the status
 /// without waiting for the member's thread.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Report {
+pub(super) struct MemberReport {
     pub(super) tracking: TrackingStats,
     pub(super) running: Option<RunningFunction>,
     /// The root group revision up to which the shard has copied all users, functions and settings.
@@ -36,10 +36,10 @@ pub(super) trait RootServices {
 }
 
 /// A local member of a Raft group. [`Node`] implements this trait, and tests use a fake.
-pub(super) trait Group: RootServices {
+pub(super) trait GroupMember: RootServices {
     fn open_scoped(&self) -> Box<dyn ScopedSession>;
     fn buffers(&self) -> Pool;
-    fn report(&self) -> Report;
+    fn report(&self) -> MemberReport;
     fn has_leader(&self) -> bool;
     fn is_loading(&self) -> bool;
     fn was_removed(&self) -> bool;
@@ -49,7 +49,7 @@ pub(super) trait Group: RootServices {
     fn limit_tracking(&self, keys_max: usize);
 }
 
-impl Group for Node {
+impl GroupMember for Node {
     fn open_scoped(&self) -> Box<dyn ScopedSession> {
         Self::open_scoped(self)
     }
@@ -58,10 +58,10 @@ impl Group for Node {
         Self::buffers(self)
     }
 
-    fn report(&self) -> Report {
+    fn report(&self) -> MemberReport {
         let tracking = self.tracking();
         let running = self.running_function();
-        Report {
+        MemberReport {
             tracking,
             running,
             copied_revision: self.copied_revision(),

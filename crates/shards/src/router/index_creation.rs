@@ -17,7 +17,7 @@ use quorate_api::{
 use tokio::sync::oneshot;
 
 use super::exchange::Response;
-use super::saved_request::{SavedRequest, Work};
+use super::saved_request::{RequestBody, SavedRequest};
 use super::session::RoutedSession;
 use super::shared::RouterState;
 
@@ -39,7 +39,9 @@ pub(super) fn start(
 }
 
 async fn create(shared: &Rc<RouterState>, request: SavedRequest) -> Answer {
-    let Work::Command(command) = &request.work else { unreachable!("FT.CREATE is a command") };
+    let RequestBody::Command(command) = &request.work else {
+        unreachable!("FT.CREATE is a command")
+    };
     let call = command.as_call();
     let mut session = RoutedSession::open(shared);
     match count_indexes(&mut session, &call).await {

@@ -16,7 +16,7 @@ use super::layout::Layout;
 const LOCATIONS_MAX: usize = 1024;
 /// An index with a longer name is not remembered, so its searches go to all shards.
 const NAME_BYTES_MAX: usize = 1024;
-/// How often one search asks all shards again while a location is [unconfirmed](Certainty).
+/// How often one search asks all shards again while a location is [unconfirmed](Uniqueness).
 pub(super) const CONFIRMATION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The database and the name with which a command refers to an index.
@@ -24,7 +24,7 @@ pub(super) type IndexName = (u8, Vec<u8>);
 
 /// Whether other shards are known to have no index of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Certainty {
+pub(super) enum Uniqueness {
     /// Every other shard has reported the index as missing.
     Confirmed,
     /// Some shard did not respond, and could have a second index of this name. The first search
@@ -37,7 +37,7 @@ pub(super) struct Location {
     /// The shard's data at the time of the response. A split of the shard changes this scope, and
     /// may move the index.
     pub(super) scope: FullScope,
-    pub(super) certainty: Certainty,
+    pub(super) certainty: Uniqueness,
 }
 
 /// One table for all routers of a node, because a connection can change routers while another shard
@@ -70,7 +70,7 @@ impl IndexLocations {
         if layout.scope_of(location.shard) != location.scope {
             return None;
         }
-        if let Certainty::Unconfirmed(due) = &mut location.certainty
+        if let Uniqueness::Unconfirmed(due) = &mut location.certainty
             && *due <= now
         {
             // Postpone the next confirmation, so that only this search waits for all shards.
@@ -108,7 +108,7 @@ mod tests {
         let layout = Layout::new(ShardMap::even(2).into(), None);
         let shard = ShardId(2);
         let location =
-            || Location { shard, scope: layout.scope_of(shard), certainty: Certainty::Confirmed };
+            || Location { shard, scope: layout.scope_of(shard), certainty: Uniqueness::Confirmed };
         let name = |number: usize| (0, number.to_string().into_bytes());
         let mut table = IndexLocations::default();
         for number in (0..=LOCATIONS_MAX).rev() {

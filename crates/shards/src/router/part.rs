@@ -59,7 +59,7 @@ pub(super) enum State {
 }
 
 /// One request to one Raft group.
-pub(super) struct Part {
+pub(super) struct RequestPart {
     pub(super) shard: ShardId,
     pub(super) target: PartScope,
     /// The layout with which the part was routed. `None` if that layout assigns keys by hash slots
@@ -88,7 +88,7 @@ pub(super) fn first_slot_of(scope: Scope) -> u16 {
     }
 }
 
-impl Part {
+impl RequestPart {
     #[inline]
     fn new(shard: ShardId, target: PartScope) -> Self {
         Self {
@@ -181,7 +181,7 @@ impl Part {
         }
     }
 
-    /// Restricts a part from [`Part::for_scope`] to the keys at `positions`.
+    /// Restricts a part from [`RequestPart::for_scope`] to the keys at `positions`.
     pub(super) fn with_keys(self, positions: Vec<usize>) -> Self {
         let PartScope::One(scope) = self.target else { unreachable!("the part has one scope") };
         Self { target: PartScope::Keys(scope, positions), ..self }

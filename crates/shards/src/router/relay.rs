@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
-use quorate_api::delivery::{Pop, consumes};
+use quorate_api::delivery::{BlockingPop, consumes};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
@@ -27,9 +27,9 @@ use super::exchange::{
     Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionSettings,
     SessionWaker, WaitState, weight_of, weight_of_response, weight_of_transaction,
 };
-use super::group::Group;
-use super::returns::{PopReturns, SentPops};
-use crate::{Machine, Member};
+use super::group::GroupMember;
+use super::returns::{PopRequeuer, UnackedPops};
+use crate::{Member, ShardHost};
 
 /// After submitting this many bytes of requests, the relay yields to the member's event loop.
 const YIELD_BYTES: usize = 4 * BATCH_BYTES;
@@ -44,7 +44,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Spawns a relay task on the thread of `member` that executes the requests arriving in `exchange`.
-pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: PopReturns) {
+pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: PopRequeuer) {
     let guard = CloseGuard(exchange);
     let retirement = member.retirement();
     member.spawn(move |env, node| {
@@ -58,7 +58,7 @@ pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: PopReturn
 }
 
 /// Spawns a relay task for the root group's member, which runs on the calling thread.
-pub(super) fn start_here(env: &Env, machine: &Machine, exchange: Arc<Exchange>) {
+pub(super) fn start_here(env: &Env, machine: &ShardHost, exchange: Arc<Exchange>) {
     let guard = CloseGuard(Arc::clone(&exchange));
     let returns = machine.connections().returns.clone();
     let running =
@@ -81,7 +81,7 @@ impl Drop for CloseGuard {
 
 pub(super) struct Relay {
     env: Env,
-    member: Box<dyn Group>,
+    member: Box<dyn GroupMember>,
     exchange: Arc<Exchange>,
     clients: Vec<Option<Box<Client>>>,
     /// The indexes of the clients to poll for new responses and notifications.
@@ -95,9 +95,9 @@ pub(super) struct Relay {
     /// The timer that starts when the relay asks the router to disconnect. When the timer expires,
     /// the relay stops without waiting any longer.
     retire_timer: Option<Sleep>,
-    returns: PopReturns,
+    returns: PopRequeuer,
     /// `None` if the router is on this node, where no response can be lost.
-    sent_pops: Option<SentPops>,
+    sent_pops: Option<UnackedPops>,
 }
 
 /// The relay's state for one client, including the client's session on the shard member.
@@ -113,8 +113,9 @@ struct Client {
     /// The client's unanswered requests include a blocking command.
     may_wait: bool,
     /// The client's last request, if that request is a blocking pop.
-    pop: Option<Pop>,
-    /// The number in [`SentPops`] of the client's last response, if it contained popped elements.
+    pop: Option<BlockingPop>,
+    /// The number in [`UnackedPops`] of the client's last response, if it contained popped
+    /// elements.
     sent_pop: Option<u64>,
     /// The last wait status of the client's blocking command that was sent to the router.
     waiting: WaitState,
@@ -152,9 +153,9 @@ impl Tracking {
 impl Relay {
     pub(super) fn new(
         env: Env,
-        member: Box<dyn Group>,
+        member: Box<dyn GroupMember>,
         exchange: Arc<Exchange>,
-        returns: PopReturns,
+        returns: PopRequeuer,
     ) -> Self {
         Self {
             env,
@@ -173,7 +174,7 @@ impl Relay {
     }
 
     /// Makes the relay keep the elements that it sends to a remote router.
-    pub(super) fn with_sent_pops(mut self, sent_pops: SentPops) -> Self {
+    pub(super) fn with_sent_pops(mut self, sent_pops: UnackedPops) -> Self {
         self.sent_pops = Some(sent_pops);
         self
     }
@@ -236,7 +237,7 @@ impl Relay {
     fn report(&mut self) {
         let report = self.member.report();
         self.exchange.lock().report = report;
-        self.sent_pops.iter().for_each(SentPops::expire);
+        self.sent_pops.iter().for_each(UnackedPops::expire);
         let trackings =
             self.clients.iter_mut().flatten().filter_map(|client| client.tracking.as_mut());
         for tracking in trackings.filter(|tracking| !tracking.pending_prefixes.is_empty()) {
@@ -495,7 +496,7 @@ impl Client {
         self.record_request(call.spec.asked_for(call.args).is_write(), weight_of(call.args));
         if call.spec.may_wait(call.args) {
             self.may_wait = true;
-            self.pop = Pop::of(call.db, call.spec, call.args).filter(|_| consumes(&call));
+            self.pop = BlockingPop::of(call.db, call.spec, call.args).filter(|_| consumes(&call));
         }
         self.session.set_scope(scope);
         self.session.submit(call);
@@ -513,9 +514,9 @@ impl Client {
     /// fewer than `unread_max` bytes of unread responses.
     fn collect_responses(
         &mut self,
-        member: &dyn Group,
+        member: &dyn GroupMember,
         unread_max: usize,
-        mut sent_pops: Option<&mut SentPops>,
+        mut sent_pops: Option<&mut UnackedPops>,
         events: &mut Vec<(SessionId, Event)>,
     ) {
         // Responses that stay in the member's session count against that session's limit, so the
@@ -585,7 +586,12 @@ impl Client {
     /// Wraps `answer` in a response, and reserves memory for it if it is large. The member has
     /// already admitted the answer to the node's buffer pool.
     #[inline]
-    fn build_response(&mut self, answer: Answer, is_write: bool, member: &dyn Group) -> Response {
+    fn build_response(
+        &mut self,
+        answer: Answer,
+        is_write: bool,
+        member: &dyn GroupMember,
+    ) -> Response {
         // The member stopped because its shard moved away, for example while this node was stalled.
         // The node itself keeps running, so let the router retry on another member.
         if matches!(answer, Err(Error::Stopped { .. })) && member.was_removed() {

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!   the root group's thread                        a member's thread on another node
-//!   router ── Exchange ── RouterEnd ══ batches ══► MemberEnd ── Exchange ── Relay
+//!   router ── Exchange ── RouterEndpoint ══ batches ══► MemberEndpoint ── Exchange ── Relay
 //!                                   ◄══ events ═══
 //! ```
 //!
@@ -32,13 +32,13 @@ use quorate_node::Node;
 use quorate_node::shards::links::Connection;
 use tokio::sync::oneshot;
 
-use self::member_end::MemberEnd;
+use self::member_end::MemberEndpoint;
 use self::pump::FramedLink;
-use self::router_end::RouterEnd;
+use self::router_end::RouterEndpoint;
 use super::exchange::Exchange;
 use super::relay::Relay;
-use super::returns::SentPops;
-use crate::Machine;
+use super::returns::UnackedPops;
+use crate::ShardHost;
 use crate::machine::connections::ServeContext;
 
 /// Connects to a member of `shard` on another node, and returns the exchange for sending requests
@@ -46,7 +46,7 @@ use crate::machine::connections::ServeContext;
 /// after the connection has ended were never sent.
 pub(super) async fn connect(
     env: &Env,
-    machine: &Machine,
+    machine: &ShardHost,
     shard: ShardId,
     unread_bytes: Account,
 ) -> Result<Arc<Exchange>, Error> {
@@ -56,7 +56,7 @@ pub(super) async fn connect(
 
 /// Connects like [`connect`], but returns a function that starts the link on a front thread.
 pub(super) async fn connect_for_front(
-    machine: &Machine,
+    machine: &ShardHost,
     shard: ShardId,
     unread_bytes: Account,
 ) -> Result<impl FnOnce(&Env) -> Arc<Exchange> + Send + use<>, Error> {
@@ -68,7 +68,7 @@ pub(super) async fn connect_for_front(
 
 /// Returns a function that spawns the router's end of a link to `shard` on the calling thread.
 fn link_starter(
-    machine: &Machine,
+    machine: &ShardHost,
     shard: ShardId,
     unread_bytes: Account,
     receipt: Option<oneshot::Sender<u64>>,
@@ -78,7 +78,8 @@ fn link_starter(
     move |env, connection| {
         let exchange = Arc::new(Exchange::new(unread_bytes));
         let pump = FramedLink::new(env, connection, worker);
-        env.tasks.spawn(Box::pin(RouterEnd::new(pump, &exchange, answered_up_to, receipt).run()));
+        env.tasks
+            .spawn(Box::pin(RouterEndpoint::new(pump, &exchange, answered_up_to, receipt).run()));
         exchange
     }
 }
@@ -90,7 +91,7 @@ pub(crate) async fn serve(
     node: Node,
     connection: Connection,
     serve_context: ServeContext,
-    sent_pops: SentPops,
+    sent_pops: UnackedPops,
 ) {
     let ServeContext { worker, mut leaving, retirement, returns } = serve_context;
     let exchange = Arc::new(Exchange::new(node.buffers().internal_account(bytes::Bytes::new())));
@@ -98,7 +99,7 @@ pub(crate) async fn serve(
         .with_sent_pops(sent_pops)
         .with_retirement(retirement);
     let member_end =
-        MemberEnd::new(FramedLink::new(&env, connection, worker), Arc::clone(&exchange));
+        MemberEndpoint::new(FramedLink::new(&env, connection, worker), Arc::clone(&exchange));
     let retiring = async {
         drop(leaving.wait_for(|is_leaving| *is_leaving).await);
         exchange.update_and_wake(|state| {

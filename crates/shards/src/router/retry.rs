@@ -19,12 +19,12 @@ use quorate_api::limits::PIPELINE_BYTES_MAX;
 use quorate_api::{Error, Reply};
 use quorate_node::planted::{self, PlantedBug};
 
-use super::backlog::Phase;
+use super::backlog::QueueState;
 use super::client::{Client, discard, position_of};
 use super::group_set::GroupSet;
-use super::part::{Part, SplitSide};
+use super::part::{RequestPart, SplitSide};
 use super::routes::Routes;
-use super::submission::{Kind, Submission};
+use super::submission::{ClientRequest, RequestKind};
 
 /// The size of the responses that a drain may collect beyond the limits of the client's sessions.
 /// The router discards the large responses to further reads, and repeats those reads.
@@ -57,7 +57,9 @@ impl Client {
 
         let is_paused = self.backlog.oldest_waiting_for(self.sessions.busy(blocking)).is_some();
         self.backlog.clock.set_paused(is_paused, routes.env.clock.now());
-        self.backlog.queues.retain(|_, queue| queue.phase != Phase::Open || !queue.held.is_empty());
+        self.backlog
+            .queues
+            .retain(|_, queue| queue.phase != QueueState::Open || !queue.held.is_empty());
         self.backlog.is_due = false;
         self.wake();
     }
@@ -73,7 +75,7 @@ impl Client {
     /// Replies with nil to a held blocking command that has timed out or was cancelled.
     fn expire_blocked_command(&mut self, routes: &Routes) {
         let now = routes.env.clock.now();
-        if !self.blocking().and_then(Submission::blocked).is_some_and(|it| it.has_expired(now)) {
+        if !self.blocking().and_then(ClientRequest::blocked).is_some_and(|it| it.has_expired(now)) {
             return;
         }
         let sequence = self.next_sequence() - 1;
@@ -92,7 +94,7 @@ impl Client {
         let shards = parts.iter().filter(|part| part.upstream().is_some()).map(|part| part.shard);
         let shards = shards.collect();
         if self.backlog.oldest_waiting_for(shards).is_some()
-            && let Some(blocked) = self.blocking().and_then(Submission::blocked)
+            && let Some(blocked) = self.blocking().and_then(ClientRequest::blocked)
             && !blocked.is_recalled
         {
             blocked.is_recalled = true;
@@ -106,7 +108,7 @@ impl Client {
     fn unpause_drains(&mut self, routes: &Routes) {
         for part_id @ (sequence, index) in std::mem::take(&mut self.backlog.large_responses) {
             let submission = self.queue.get_mut(position_of(sequence, self.first_sequence));
-            let Some(Submission { saved, parts, kind, .. }) = submission else { continue };
+            let Some(ClientRequest { saved, parts, kind, .. }) = submission else { continue };
             let Some(part) = parts.all_mut().get_mut(index) else { continue };
             let shard = GroupSet::from_iter([part.shard]);
             if self.backlog.oldest_waiting_for(shard) != Some(self.first_sequence) {
@@ -114,7 +116,8 @@ impl Client {
                 continue;
             }
             self.backlog.unpaused_bytes += part.unpause_shard();
-            let is_repeatable = *kind == Kind::Read && saved.is_some() && part.answer().is_some();
+            let is_repeatable =
+                *kind == RequestKind::Read && saved.is_some() && part.answer().is_some();
             if is_repeatable && self.backlog.unpaused_bytes > UNPAUSED_BYTES_MAX {
                 discard(routes, part.revoke_response());
                 self.backlog.hold_rejected(part.shard, part_id);
@@ -152,7 +155,7 @@ impl Client {
             if draining.contains(shard) {
                 continue;
             }
-            if queue.phase >= Phase::Rejected
+            if queue.phase >= QueueState::Rejected
                 && let Some(&(sequence, index)) = queue.held.first()
             {
                 // Postpone the replay until the first held part can be sent on a new route, so that
@@ -165,15 +168,17 @@ impl Client {
                 oldest = Some(oldest.map_or(sequence, |oldest| sequence.min(oldest)));
                 queue.held.clear();
             }
-            queue.phase = Phase::Open;
+            queue.phase = QueueState::Open;
         }
         if let Some(oldest) = oldest {
             self.replay(routes, replayed, oldest);
         }
-        for queue in self.backlog.queues.values_mut().filter(|queue| queue.phase == Phase::Open) {
+        for queue in
+            self.backlog.queues.values_mut().filter(|queue| queue.phase == QueueState::Open)
+        {
             queue.first_rejected = None;
         }
-        if self.backlog.queues.values().all(|queue| queue.phase == Phase::Open) {
+        if self.backlog.queues.values().all(|queue| queue.phase == QueueState::Open) {
             self.backlog.unpaused_bytes = 0;
         }
     }
@@ -216,7 +221,7 @@ impl Client {
             for (index, part) in submission.parts.all().iter().enumerate() {
                 if part.is_held() {
                     submission.retry_timer.start(retry_time);
-                    self.backlog.enter(part.shard, Phase::Open).held.insert((sequence, index));
+                    self.backlog.enter(part.shard, QueueState::Open).held.insert((sequence, index));
                 }
             }
         }
@@ -226,7 +231,7 @@ impl Client {
     fn release(&mut self, routes: &mut Routes) {
         let retry_time = self.backlog.clock.read(routes.env.clock.now());
         for queue in self.backlog.queues.values_mut() {
-            while queue.phase == Phase::Open
+            while queue.phase == QueueState::Open
                 && let Some(&part_id @ (sequence, index)) = queue.held.first()
             {
                 let submission = submission_at(&mut self.queue, sequence, self.first_sequence);
@@ -236,7 +241,7 @@ impl Client {
                 (self.backlog.visits += 1);
                 queue.held.pop_first();
                 if part.side == SplitSide::Both {
-                    queue.phase = Phase::Draining;
+                    queue.phase = QueueState::Draining;
                 }
                 submission.retry_timer.on_send(retry_time);
                 self.sessions.send(routes, upstream, submission, part_id);
@@ -248,7 +253,7 @@ impl Client {
 /// Handles a held part on whose shard a later write may have taken effect. A retry could reorder
 /// the two, unless the shard has rejected the part because all of its keys have moved. The later
 /// write then has other keys, and only the shard itself must never receive the part again.
-fn fail_unless_moved(part: &mut Part, later_writes: WrittenShards) {
+fn fail_unless_moved(part: &mut RequestPart, later_writes: WrittenShards) {
     // A lost connection also looks like a rejection, but leaves the later writes unknown.
     if part.has_moved_entirely() && !later_writes.unknown.contains(part.shard) {
         part.overtaken_on = Some(part.shard);
@@ -261,9 +266,9 @@ fn fail_unless_moved(part: &mut Part, later_writes: WrittenShards) {
 
 /// Returns the submission of a held part.
 fn submission_at(
-    queue: &mut VecDeque<Submission>,
+    queue: &mut VecDeque<ClientRequest>,
     sequence: u64,
     first_sequence: u64,
-) -> &mut Submission {
+) -> &mut ClientRequest {
     queue.get_mut(position_of(sequence, first_sequence)).expect("a held request stays queued")
 }

@@ -3,7 +3,7 @@
 //! reach their key even after a split or a move.
 //!
 //! When a link to a remote router breaks, the relay can't know which responses have arrived. The
-//! relay therefore keeps its [`SentPops`], and the router sends a [`Receipt`] over a new
+//! relay therefore keeps its [`UnackedPops`], and the router sends a [`ResponseAck`] over a new
 //! connection. A router sends the receipt only after it has stopped reading the link, so no element
 //! is both delivered and returned.
 
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Session;
-use quorate_api::delivery::{Pop, Popped, UndeliveredPops};
+use quorate_api::delivery::{BlockingPop, PoppedElements, UndeliveredPops};
 use quorate_env::{Env, Mono};
 use quorate_node::shards::links::{WireReader, put_varint};
 use tokio::sync::Notify;
@@ -31,12 +31,12 @@ const RECEIPT: u8 = 32;
 
 /// A router's final count of the responses that it has received on a link.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Receipt {
+pub(crate) struct ResponseAck {
     pub(crate) link: u64,
     pub(crate) responses: u64,
 }
 
-impl Receipt {
+impl ResponseAck {
     pub(crate) fn encode(self) -> Vec<u8> {
         let mut out = vec![RECEIPT];
         put_varint(&mut out, self.link);
@@ -55,7 +55,7 @@ impl Receipt {
 
 /// A handle to the undelivered elements of all relays of this node.
 #[derive(Clone, Default)]
-pub(crate) struct PopReturns {
+pub(crate) struct PopRequeuer {
     state: Arc<Mutex<State>>,
     has_work: Arc<Notify>,
 }
@@ -64,7 +64,7 @@ pub(crate) struct PopReturns {
 struct State {
     /// The possibly undelivered elements of each link that has no receipt yet, with their send
     /// times, by response number. A link has at most one entry for each client.
-    links: BTreeMap<u64, BTreeMap<u64, (Mono, Popped)>>,
+    links: BTreeMap<u64, BTreeMap<u64, (Mono, PoppedElements)>>,
     /// The ended links whose [`RECEIPT_TIMEOUT`] has not been started yet.
     ended: Vec<u64>,
     /// The undelivered elements whose return to their keys has not been started yet.
@@ -73,7 +73,7 @@ struct State {
     running: Arc<()>,
 }
 
-impl PopReturns {
+impl PopRequeuer {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -84,7 +84,7 @@ impl PopReturns {
         state.queued.len() + Arc::strong_count(&state.running) - 1
     }
 
-    fn enqueue(&self, popped: Vec<Popped>) {
+    fn enqueue(&self, popped: Vec<PoppedElements>) {
         if !popped.is_empty() {
             self.lock().queued.push(UndeliveredPops { popped, outstanding: None });
             self.has_work.notify_one();
@@ -93,7 +93,7 @@ impl PopReturns {
 
     /// Cancels `pop`, which is outstanding in a member's `session`, and puts back any popped
     /// elements.
-    pub(super) async fn reclaim(&self, session: &mut dyn Session, pop: Pop) {
+    pub(super) async fn reclaim(&self, session: &mut dyn Session, pop: BlockingPop) {
         let _running = Arc::clone(&self.lock().running);
         let mut undelivered = UndeliveredPops { popped: Vec::new(), outstanding: Some(pop) };
         undelivered.await_outcome(session).await;
@@ -102,7 +102,7 @@ impl PopReturns {
 
     /// Puts back the popped elements of the responses that `receipt` does not cover. A repeated
     /// receipt has no effect.
-    pub(crate) fn settle(&self, receipt: Receipt) {
+    pub(crate) fn settle(&self, receipt: ResponseAck) {
         let mut sent = self.lock().links.remove(&receipt.link).unwrap_or_default();
         let lost = sent.split_off(&receipt.responses);
         self.enqueue(lost.into_values().map(|(_, popped)| popped).collect());
@@ -142,16 +142,16 @@ impl PopReturns {
 
 /// Keeps the elements that a relay has sent on one link, until the router has certainly received
 /// them.
-pub(crate) struct SentPops {
+pub(crate) struct UnackedPops {
     env: Env,
-    returns: PopReturns,
+    returns: PopRequeuer,
     /// The link's ID. It is random, so that a receipt matches no link of a restarted node.
     pub(crate) link: u64,
     responses: u64,
 }
 
-impl SentPops {
-    pub(crate) fn new(env: &Env, returns: PopReturns) -> Self {
+impl UnackedPops {
+    pub(crate) fn new(env: &Env, returns: PopRequeuer) -> Self {
         let link = env.rng.next_u64();
         returns.lock().links.insert(link, BTreeMap::new());
         Self { env: env.clone(), returns, link, responses: 0 }
@@ -159,7 +159,7 @@ impl SentPops {
 
     /// Counts the link's next response. If the response contains `popped` elements, keeps the
     /// elements and returns the response's number.
-    pub(super) fn record(&mut self, popped: Option<Popped>) -> Option<u64> {
+    pub(super) fn record(&mut self, popped: Option<PoppedElements>) -> Option<u64> {
         let number = self.responses;
         self.responses += 1;
         let popped = popped?;
@@ -188,7 +188,7 @@ impl SentPops {
     }
 }
 
-impl Drop for SentPops {
+impl Drop for UnackedPops {
     fn drop(&mut self) {
         let mut state = self.returns.lock();
         if state.links.get(&self.link).is_none_or(BTreeMap::is_empty) {

@@ -18,13 +18,13 @@ use super::exchange::{
     Batch, BoxedRequest, Exchange, PendingExchanges, Request, SessionId, weight_of,
     weight_of_transaction,
 };
-use super::group::{Report, RootServices};
+use super::group::{MemberReport, RootServices};
 use super::layout::Layout;
-use super::part::Part;
+use super::part::RequestPart;
 use super::planted::swap_sets;
 use super::saved_request::{BufferPool, Command, append};
 use super::shared::NodeState;
-use super::write_rounds::WriteRounds;
+use super::write_rounds::GroupCommit;
 
 /// The memory usage of a queued request, excluding its arguments.
 const REQUEST_BYTES: usize = size_of::<(SessionId, Request)>();
@@ -114,7 +114,7 @@ pub(super) struct Routes {
     pub(super) upstreams: Vec<Option<Upstream>>,
     /// The upstreams whose batches have not been sent yet.
     unflushed: Vec<UpstreamId>,
-    pub(super) rounds: WriteRounds,
+    pub(super) rounds: GroupCommit,
     /// How long a request may wait in the router before it fails.
     pub(super) request_timeout: Duration,
     /// This node's default read consistency. The router sends it explicitly, because a member on
@@ -152,7 +152,7 @@ impl Routes {
             routes: Vec::new(),
             upstreams: Vec::new(),
             unflushed: Vec::new(),
-            rounds: WriteRounds::new(Arc::clone(&node_wide.rounds)),
+            rounds: GroupCommit::new(Arc::clone(&node_wide.rounds)),
             tracked_keys_max: None,
             node_wide,
             root_route: Route::default(),
@@ -201,12 +201,12 @@ impl Routes {
     }
 
     /// Returns whether `part` was rejected on the current routes, and would be rejected again.
-    pub(super) fn awaits_change(&self, part: &Part) -> bool {
+    pub(super) fn awaits_change(&self, part: &RequestPart) -> bool {
         part.routes_version == self.version
     }
 
     /// Returns the upstream for a held part, or `None` if the part must wait for another route.
-    pub(super) fn upstream_for_held(&self, part: &Part) -> Option<UpstreamId> {
+    pub(super) fn upstream_for_held(&self, part: &RequestPart) -> Option<UpstreamId> {
         if self.awaits_change(part) || part.overtaken_on == Some(part.shard) {
             return None;
         }
@@ -387,13 +387,13 @@ impl Routes {
         }
     }
 
-    pub(super) fn report(&self, shard: ShardId) -> Report {
+    pub(super) fn report(&self, shard: ShardId) -> MemberReport {
         self.current(shard)
             .map(|upstream| upstream.exchange.lock().report.clone())
             .unwrap_or_default()
     }
 
-    pub(super) fn reports(&self) -> Vec<Report> {
+    pub(super) fn reports(&self) -> Vec<MemberReport> {
         self.shards().map(|shard| self.report(shard)).collect()
     }
 }

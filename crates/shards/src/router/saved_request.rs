@@ -16,7 +16,7 @@ const POOLED_BUFFERS_MAX: usize = 4096;
 const POOLED_BUFFER_BYTES_MAX: usize = 1024;
 
 pub(super) struct SavedRequest {
-    pub(super) work: Work,
+    pub(super) work: RequestBody,
     /// The client's session settings at the time when it submitted the request.
     pub(super) caller: Rc<SessionSettings>,
     /// The keys that the request reads, if the member must track them for client-side caching.
@@ -24,7 +24,7 @@ pub(super) struct SavedRequest {
     pub(super) blocked: Option<Box<BlockedCommand>>,
 }
 
-pub(super) enum Work {
+pub(super) enum RequestBody {
     Command(Box<Command>),
     Transaction(Box<Transaction>),
 }
@@ -85,14 +85,14 @@ impl Command {
 
 /// The buffers of completed commands, kept for reuse.
 #[derive(Default)]
-pub(super) struct BufferPool(Vec<Work>);
+pub(super) struct BufferPool(Vec<RequestBody>);
 
 impl BufferPool {
     #[inline]
-    pub(super) fn save(&mut self, call: &Call<'_>) -> Work {
+    pub(super) fn save(&mut self, call: &Call<'_>) -> RequestBody {
         let &Call { spec, db, args, consistency, idempotency } = call;
         let mut saved = match self.0.pop() {
-            Some(Work::Command(spare)) => spare,
+            Some(RequestBody::Command(spare)) => spare,
             _ => Box::new(Command {
                 spec,
                 db,
@@ -111,13 +111,13 @@ impl BufferPool {
         saved.bytes.reserve_exact(args.payload_bytes());
         let Command { bytes, spans, .. } = &mut *saved;
         append(args, bytes, spans);
-        Work::Command(saved)
+        RequestBody::Command(saved)
     }
 
     #[inline]
     pub(super) fn recycle(&mut self, saved: Option<SavedRequest>) {
         let Some(SavedRequest { work, .. }) = saved else { return };
-        if let Work::Command(command) = &work
+        if let RequestBody::Command(command) = &work
             && command.bytes.capacity() + command.spans.capacity() * size_of::<Span>()
                 <= POOLED_BUFFER_BYTES_MAX
             && self.0.len() < POOLED_BUFFERS_MAX
@@ -127,7 +127,7 @@ impl BufferPool {
     }
 }
 
-impl Work {
+impl RequestBody {
     #[inline]
     pub(super) fn as_request(&self) -> ClientRequest<'_> {
         match self {

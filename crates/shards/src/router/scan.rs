@@ -13,11 +13,15 @@ use quorate_keyspace::{cursor_of_slot, is_before_cursor, slot_of_cursor};
 use quorate_node::planted::{self, PlantedBug};
 
 use super::layout::Layout;
-use super::part::{Part, SplitSide};
+use super::part::{RequestPart, SplitSide};
 
 /// Returns one part for each namespace that can have matching keys. If the parts replace an
 /// `outdated` part, they cover only the keys of that part.
-pub(super) fn parts(layout: &Rc<Layout>, call: &Call<'_>, outdated: Option<&Part>) -> Vec<Part> {
+pub(super) fn parts(
+    layout: &Rc<Layout>,
+    call: &Call<'_>,
+    outdated: Option<&RequestPart>,
+) -> Vec<RequestPart> {
     let table = layout.map.namespaces();
     let mut namespaces = table.under(call.db, matched_start(call.spec, call.args));
     if let Some(part) = outdated {
@@ -30,19 +34,19 @@ pub(super) fn parts(layout: &Rc<Layout>, call: &Call<'_>, outdated: Option<&Part
 
 /// Routes a `SCAN` to the shard that owns the cursor's slot. Any other cursor goes to the owner of
 /// the last slot, which rejects a malformed cursor and returns no keys for an out-of-range cursor.
-fn part_in(layout: &Rc<Layout>, call: &Call<'_>, namespace: NamespaceId) -> Part {
+fn part_in(layout: &Rc<Layout>, call: &Call<'_>, namespace: NamespaceId) -> RequestPart {
     let slot = slot_of_cursor(call.args.at(1)).unwrap_or(SLOTS - 1);
     let mut full = layout.map.namespaces().scope_in(namespace, call.db, || slot);
     if matches!(full.scope, Scope::Slots { .. }) {
         let range = layout.range_at(namespace, slot);
         full.scope = Scope::Slots { first: range.first, last: range.last };
     }
-    Part::for_scope(layout, full, |_| SplitSide::Both)
+    RequestPart::for_scope(layout, full, |_| SplitSide::Both)
 }
 
 /// Merges the `pages` of all `parts`. The result continues at the lowest of their cursors, and
 /// omits the keys from that position on, which a later page returns.
-pub(super) fn merge(pages: Vec<Vec<Reply>>, parts: &[Part]) -> Option<Reply> {
+pub(super) fn merge(pages: Vec<Vec<Reply>>, parts: &[RequestPart]) -> Option<Reply> {
     let mut all_keys = Vec::new();
     let mut cursors = Vec::new();
     for (mut page, part) in pages.into_iter().zip(parts) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_api::command::Merge;
 use quorate_api::limits::KEY_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
-use quorate_api::scope::{Recipients, matched_start};
+use quorate_api::scope::{BroadcastTargets, matched_start};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply, Transaction};
 use quorate_env::Rng;
@@ -19,11 +19,11 @@ use super::exchange::Response;
 use super::group_set::GroupSet;
 use super::layout::Layout;
 use super::listing::ListOptions;
-use super::part::{Part, PartScope, State};
+use super::part::{PartScope, RequestPart, State};
 use super::routes::Routes;
-use super::saved_request::Work;
+use super::saved_request::RequestBody;
 use super::search::IndexLookup;
-use super::submission::Kind;
+use super::submission::RequestKind;
 use super::{scan, search};
 
 /// Merges the replies to one request. Extends the command's [`Merge`] with the values that it
@@ -50,25 +50,28 @@ pub(super) enum Merger {
 pub(super) struct ScatterGather {
     /// Invariant: an in-flight part keeps its index, because responses are matched to parts by
     /// index.
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<RequestPart>,
     merger: Merger,
 }
 
 /// Returns a whole-shard part for each shard that can have keys which `call` matches.
-fn parts_for_matches(layout: &Rc<Layout>, call: &Call<'_>) -> Vec<Part> {
+fn parts_for_matches(layout: &Rc<Layout>, call: &Call<'_>) -> Vec<RequestPart> {
     let namespaces = layout.map.namespaces().under(call.db, matched_start(call.spec, call.args));
     let shards = namespaces.into_iter().flat_map(|it| layout.map.shards_in(it, call.db));
-    BTreeSet::from_iter(shards).into_iter().map(|shard| Part::for_shard(layout, shard)).collect()
+    BTreeSet::from_iter(shards)
+        .into_iter()
+        .map(|shard| RequestPart::for_shard(layout, shard))
+        .collect()
 }
 
 /// Returns a whole-shard part for `shard`, and one for each shard that has been split off from
 /// `shard` since the layout `before`.
-fn parts_for_descendants(layout: &Rc<Layout>, before: &Layout, shard: ShardId) -> Vec<Part> {
+fn parts_for_descendants(layout: &Rc<Layout>, before: &Layout, shard: ShardId) -> Vec<RequestPart> {
     let descendants = layout.map.owners().iter().filter(|owner| {
         let is_new = owner.shard.0 > before.map.count();
         owner.shard == shard || (is_new && before.map.ancestor_of(owner) == shard)
     });
-    descendants.map(|owner| Part::for_shard(layout, owner.shard)).collect()
+    descendants.map(|owner| RequestPart::for_shard(layout, owner.shard)).collect()
 }
 
 impl ScatterGather {
@@ -76,7 +79,7 @@ impl ScatterGather {
     #[inline(never)]
     pub(super) fn by_keys(
         layout: &Rc<Layout>,
-        work: &Work,
+        work: &RequestBody,
         merger: Merger,
     ) -> Result<Box<Self>, Reply> {
         let keys = divide::keys_of(work);
@@ -93,25 +96,26 @@ impl ScatterGather {
     pub(super) fn by_shards(
         layout: &Rc<Layout>,
         call: &Call<'_>,
-        recipients: Recipients,
+        recipients: BroadcastTargets,
         merger: Merger,
     ) -> Box<Self> {
         let parts = match recipients {
             // A page needs only the shard at the cursor in each namespace.
-            Recipients::Matching if matches!(merger, Merger::Scan) => {
+            BroadcastTargets::Matching if matches!(merger, Merger::Scan) => {
                 scan::parts(layout, call, None)
             }
-            Recipients::Matching => parts_for_matches(layout, call),
-            Recipients::AllShards => Part::for_all_shards(layout),
-            Recipients::AllGroups => {
-                [Part::for_root()].into_iter().chain(Part::for_all_shards(layout)).collect()
-            }
+            BroadcastTargets::Matching => parts_for_matches(layout, call),
+            BroadcastTargets::AllShards => RequestPart::for_all_shards(layout),
+            BroadcastTargets::AllGroups => [RequestPart::for_root()]
+                .into_iter()
+                .chain(RequestPart::for_all_shards(layout))
+                .collect(),
         };
         Box::new(Self { parts, merger })
     }
 
     /// Creates the parts for a request that names a search index.
-    pub(super) fn by_index(work: &Work, routes: &Routes) -> Box<Self> {
+    pub(super) fn by_index(work: &RequestBody, routes: &Routes) -> Box<Self> {
         let (lookup, parts) = IndexLookup::begin(work, routes);
         Box::new(Self { parts, merger: Merger::Index(lookup) })
     }
@@ -128,7 +132,7 @@ impl ScatterGather {
     /// Divides each held part for `shards` again if it is no longer valid under `layout`. If the
     /// layout has lost a shard, whole-shard parts are left unchanged and eventually fail, because
     /// other parts may already have been answered without that shard's slots.
-    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, work: &Work, shards: GroupSet) {
+    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, work: &RequestBody, shards: GroupSet) {
         let mut more = Vec::new();
         for part in self.parts.iter_mut().filter(|part| part.needs_reroute(layout, shards)) {
             let mut new = match &part.target {
@@ -141,7 +145,7 @@ impl ScatterGather {
                 PartScope::Shard(before) if before.map.count() > layout.map.count() => continue,
                 PartScope::Shard(before) => parts_for_descendants(layout, before, part.shard),
                 PartScope::One(_) | PartScope::Unscoped => {
-                    let Work::Command(scan) = work else {
+                    let RequestBody::Command(scan) = work else {
                         unreachable!("only SCAN has such parts")
                     };
                     scan::parts(layout, &scan.as_call(), Some(part))
@@ -160,7 +164,7 @@ impl ScatterGather {
     /// Merges the responses of all parts into the response for the client. Every part must be
     /// complete.
     #[inline(never)]
-    pub(super) fn into_response(mut self, kind: Kind, routes: &Routes) -> Response {
+    pub(super) fn into_response(mut self, kind: RequestKind, routes: &Routes) -> Response {
         let mut execution_time = Duration::ZERO;
         let mut answers = Vec::with_capacity(self.parts.len());
         for part in &mut self.parts {
@@ -192,13 +196,13 @@ impl ScatterGather {
     /// Returns the error for the whole command if any part has failed. If some part of a write may
     /// have taken effect, the error reports an unknown outcome. Otherwise the error of the first
     /// failed part is returned.
-    fn failure(&self, kind: Kind, answers: &[Answer]) -> Option<Answer> {
+    fn failure(&self, kind: RequestKind, answers: &[Answer]) -> Option<Answer> {
         let has_failed = |answer: &Answer| answer.as_ref().map_or(true, Reply::is_error);
         let (part, failed) =
             self.parts.iter().zip(answers).find(|(_, answer)| has_failed(answer))?;
         let may_have_effect =
             |answer: &Answer| !has_failed(answer) || matches!(answer, Err(Error::Unknown { .. }));
-        let has_no_effect = kind == Kind::Read || planted::is(PlantedBug::PartIsNotApplied);
+        let has_no_effect = kind == RequestKind::Read || planted::is(PlantedBug::PartIsNotApplied);
         if has_no_effect || !answers.iter().any(may_have_effect) {
             return Some(failed.clone());
         }
@@ -248,7 +252,7 @@ impl Merger {
 
     /// Merges the parts' replies into one reply. Returns `None` if a reply does not have the type
     /// that the command should return.
-    fn apply(&self, replies: Vec<Reply>, parts: &[Part]) -> Option<Reply> {
+    fn apply(&self, replies: Vec<Reply>, parts: &[RequestPart]) -> Option<Reply> {
         let lists =
             |replies: Vec<Reply>| replies.into_iter().map(into_array).collect::<Option<Vec<_>>>();
         Some(match self {
@@ -274,7 +278,7 @@ impl Merger {
 }
 
 /// Merges the `MGET` replies of all parts into one array, in the order of the client's keys.
-fn values(lists: Vec<Vec<Reply>>, parts: &[Part]) -> Option<Reply> {
+fn values(lists: Vec<Vec<Reply>>, parts: &[RequestPart]) -> Option<Reply> {
     let mut all = vec![Reply::Nil; lists.iter().map(Vec::len).sum()];
     for (values, part) in lists.into_iter().zip(parts) {
         let PartScope::Keys(_, positions) = &part.target else { return None };

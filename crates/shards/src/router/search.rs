@@ -9,12 +9,12 @@
 use quorate_api::search::{no_such_index, unknown_index};
 use quorate_api::{Answer, Error, Reply};
 
-use super::index_locations::{CONFIRMATION_INTERVAL, Certainty, IndexName, Location};
-use super::part::Part;
+use super::index_locations::{CONFIRMATION_INTERVAL, IndexName, Location, Uniqueness};
+use super::part::RequestPart;
 use super::routes::Routes;
-use super::saved_request::Work;
+use super::saved_request::RequestBody;
 use super::search_transaction::SearchTransaction;
-use super::submission::Kind;
+use super::submission::RequestKind;
 
 /// The state of one request's lookup of the shard that stores its search index.
 pub(super) struct IndexLookup {
@@ -27,10 +27,10 @@ pub(super) struct IndexLookup {
 
 impl IndexLookup {
     /// Returns the lookup for `work`, and the parts with which the lookup begins.
-    pub(super) fn begin(work: &Work, routes: &Routes) -> (Self, Vec<Part>) {
+    pub(super) fn begin(work: &RequestBody, routes: &Routes) -> (Self, Vec<RequestPart>) {
         let (call, transaction) = match work {
-            Work::Command(command) => (command.as_call(), None),
-            Work::Transaction(transaction) => {
+            RequestBody::Command(command) => (command.as_call(), None),
+            RequestBody::Transaction(transaction) => {
                 let (searches, first) = SearchTransaction::new(transaction);
                 (first, Some(searches))
             }
@@ -43,8 +43,8 @@ impl IndexLookup {
         }
         let remembered = locations.shard_for(&name, &routes.layout, routes.env.clock.now());
         let parts = match remembered {
-            Some(shard) => vec![Part::for_shard(&routes.layout, shard)],
-            None => Part::for_all_shards(&routes.layout),
+            Some(shard) => vec![RequestPart::for_shard(&routes.layout, shard)],
+            None => RequestPart::for_all_shards(&routes.layout),
         };
         (Self { name, asks_all_shards: remembered.is_none(), is_read, transaction }, parts)
     }
@@ -65,7 +65,7 @@ impl IndexLookup {
 
     /// Remembers the first shard that has the index while other shards have yet to respond. The
     /// client may give up before an unavailable shard fails, and its retry must not wait again.
-    pub(super) fn note_early_owner(&self, parts: &[Part], routes: &Routes) {
+    pub(super) fn note_early_owner(&self, parts: &[RequestPart], routes: &Routes) {
         if !self.is_read || parts.iter().all(|part| part.answer().is_some()) {
             return;
         }
@@ -79,7 +79,7 @@ impl IndexLookup {
 
     /// Replaces `parts` with held parts for all shards if the remembered shard has reported an
     /// index as missing. Returns whether the parts were replaced.
-    pub(super) fn widen(&mut self, parts: &mut Vec<Part>, routes: &Routes) -> bool {
+    pub(super) fn widen(&mut self, parts: &mut Vec<RequestPart>, routes: &Routes) -> bool {
         let lacks_index = |answer: &Answer| match &self.transaction {
             Some(transaction) => transaction.lacks_index(answer),
             None => is_missing(answer),
@@ -89,7 +89,7 @@ impl IndexLookup {
         }
         routes.node_wide.indexes.lock().forget(&self.name);
         self.asks_all_shards = true;
-        *parts = Part::for_all_shards(&routes.layout);
+        *parts = RequestPart::for_all_shards(&routes.layout);
         true
     }
 
@@ -97,15 +97,15 @@ impl IndexLookup {
     /// response for the client.
     pub(super) fn finish(
         self,
-        kind: Kind,
-        parts: &[Part],
+        kind: RequestKind,
+        parts: &[RequestPart],
         answers: Vec<Answer>,
         routes: &Routes,
     ) -> Answer {
         if !self.is_read {
             // An earlier search of the same pipeline may have stored the location again.
             routes.node_wide.indexes.lock().forget(&self.name);
-        } else if self.asks_all_shards && kind == Kind::Read {
+        } else if self.asks_all_shards && kind == RequestKind::Read {
             self.record_location(parts, &answers, routes);
         }
         match &self.transaction {
@@ -114,7 +114,7 @@ impl IndexLookup {
         }
     }
 
-    fn record_location(&self, parts: &[Part], answers: &[Answer], routes: &Routes) {
+    fn record_location(&self, parts: &[RequestPart], answers: &[Answer], routes: &Routes) {
         let mut locations = routes.node_wide.indexes.lock();
         let mut owners = parts.iter().zip(answers).filter(|(_, answer)| self.has_found(answer));
         let Some((owner, _)) = owners.next() else { return };
@@ -122,7 +122,7 @@ impl IndexLookup {
             return locations.forget(&self.name);
         }
         let certainty = if answers.iter().all(|it| self.has_found(it) || self.has_missed(it)) {
-            Certainty::Confirmed
+            Uniqueness::Confirmed
         } else {
             unconfirmed(routes)
         };
@@ -130,11 +130,11 @@ impl IndexLookup {
     }
 }
 
-fn unconfirmed(routes: &Routes) -> Certainty {
-    Certainty::Unconfirmed(routes.env.clock.now() + CONFIRMATION_INTERVAL)
+fn unconfirmed(routes: &Routes) -> Uniqueness {
+    Uniqueness::Unconfirmed(routes.env.clock.now() + CONFIRMATION_INTERVAL)
 }
 
-fn location_of(owner: &Part, certainty: Certainty) -> Location {
+fn location_of(owner: &RequestPart, certainty: Uniqueness) -> Location {
     let scope = owner.scope().expect("a part for a whole shard has a scope");
     Location { shard: owner.shard, scope, certainty }
 }
@@ -161,8 +161,8 @@ pub(super) fn ambiguous_index() -> Reply {
 
 /// Returns the response of the shard that has the index, even if other shards have failed. The
 /// index is reported as missing only if every shard says so.
-fn merge(kind: Kind, answers: Vec<Answer>) -> Answer {
-    if kind == Kind::Read && answers.iter().filter(|answer| is_success(answer)).count() > 1 {
+fn merge(kind: RequestKind, answers: Vec<Answer>) -> Answer {
+    if kind == RequestKind::Read && answers.iter().filter(|answer| is_success(answer)).count() > 1 {
         return Ok(ambiguous_index());
     }
     let rank = |answer: &Answer| match answer {
@@ -194,8 +194,8 @@ mod tests {
     fn a_failed_shard_neither_hides_the_owner_nor_makes_the_index_seem_missing() {
         let failed = Err(Error::not_applied("no leader"));
         let found = Ok(Reply::Array(vec![Reply::Int(0)]));
-        assert_eq!(merge(Kind::Read, vec![failed.clone(), found.clone()]), found);
-        assert_eq!(merge(Kind::Read, vec![Ok(unknown_index()), failed.clone()]), failed);
-        assert!(merge(Kind::Read, vec![found.clone(), found]).unwrap().is_error());
+        assert_eq!(merge(RequestKind::Read, vec![failed.clone(), found.clone()]), found);
+        assert_eq!(merge(RequestKind::Read, vec![Ok(unknown_index()), failed.clone()]), failed);
+        assert!(merge(RequestKind::Read, vec![found.clone(), found]).unwrap().is_error());
     }
 }

@@ -7,7 +7,7 @@ use quorate_api::command::Routing;
 use quorate_api::scope::search_in_several_shards;
 use quorate_api::{Answer, Call, Reply, Transaction};
 
-use super::part::{Part, PartScope};
+use super::part::{PartScope, RequestPart};
 use super::search::{ambiguous_index, is_missing_index};
 
 pub(super) struct SearchTransaction {
@@ -37,7 +37,7 @@ impl SearchTransaction {
     }
 
     /// Returns whether the shard of `part` owned the transaction's keys when it executed the part.
-    fn owns_keys(&self, part: &Part) -> bool {
+    fn owns_keys(&self, part: &RequestPart) -> bool {
         let PartScope::Shard(layout) = &part.target else { unreachable!("searches ask shards") };
         match layout.map.namespaces().scope_beside_searches(&self.transaction) {
             Ok(scope) => scope.is_none_or(|scope| layout.map.shard_of_scope(scope) == part.shard),
@@ -47,7 +47,7 @@ impl SearchTransaction {
 
     /// Returns the response for the client. An index is reported as missing only if every shard
     /// says so, and a failed shard matters only if it could have an index or the keys.
-    pub(super) fn merge(&self, parts: &[Part], mut answers: Vec<Answer>) -> Answer {
+    pub(super) fn merge(&self, parts: &[RequestPart], mut answers: Vec<Answer>) -> Answer {
         let has_replies = |answer: &Answer| matches!(answer, Ok(Reply::Array(_)));
         let failed = answers.iter().position(|answer| !has_replies(answer));
         let mut eligible = Vec::from_iter(0..answers.len());

@@ -22,12 +22,12 @@ use quorate_api::{
 use super::blocked::BlockedCommand;
 use super::client::Client;
 use super::exchange::{Response, SessionId, SessionSettings, WaitState};
-use super::part::Part;
+use super::part::RequestPart;
 use super::routes::Routes;
-use super::saved_request::{SavedRequest, Work};
+use super::saved_request::{RequestBody, SavedRequest};
 use super::script_cache::{ScriptCache, SharedScripts};
 use super::shared::RouterState;
-use super::submission::{Parts, Submission};
+use super::submission::{ClientRequest, RequestParts};
 use super::tracker::RoutedTracker;
 use super::{index_creation, shared_state};
 
@@ -149,7 +149,7 @@ impl RoutedSession {
         self.pass_to_router();
         let earlier_responses = self.responses_read + self.outstanding() as u64;
         self.index_creations.push_back((earlier_responses, saved));
-        self.with(|client, _| client.reject(Submission::rejected(Ok(Reply::Nil))));
+        self.with(|client, _| client.reject(ClientRequest::rejected(Ok(Reply::Nil))));
     }
 
     #[cold]
@@ -179,23 +179,23 @@ impl RoutedSession {
         self.with(|client, routes| {
             saved.tracked = client.tracked.take();
             let parts = match only {
-                None => Parts::route(&saved.work, routes),
-                Some(ShardId::ROOT) => Ok(Parts::One(Part::for_root())),
-                Some(shard) => Ok(Parts::One(Part::for_shard(&routes.layout, shard))),
+                None => RequestParts::route(&saved.work, routes),
+                Some(ShardId::ROOT) => Ok(RequestParts::One(RequestPart::for_root())),
+                Some(shard) => Ok(RequestParts::One(RequestPart::for_shard(&routes.layout, shard))),
             };
             // Requests for the root group need no shard map, so they are accepted even while the
             // shard members are still loading their data.
-            let is_root_only = |parts: &Parts| {
+            let is_root_only = |parts: &RequestParts| {
                 parts.all().iter().all(|part| part.scope() == Some(FullScope::ROOT))
             };
             match (parts, readiness) {
-                (Err(rejection), _) => client.reject(Submission::rejected(Ok(rejection))),
+                (Err(rejection), _) => client.reject(ClientRequest::rejected(Ok(rejection))),
                 (Ok(parts), Err(error)) if !is_root_only(&parts) => {
-                    client.reject(Submission::rejected(Err(error)));
+                    client.reject(ClientRequest::rejected(Err(error)));
                 }
                 (Ok(parts), _) => {
                     update_script_cache(&routes.node_wide.scripts, &saved.work);
-                    client.submit(routes, Submission::new(saved, parts));
+                    client.submit(routes, ClientRequest::new(saved, parts));
                 }
             }
         });
@@ -276,7 +276,7 @@ fn is_successful_change(answer: &Answer) -> bool {
 }
 
 #[inline]
-fn update_script_cache(scripts: &SharedScripts, work: &Work) {
+fn update_script_cache(scripts: &SharedScripts, work: &RequestBody) {
     let update = |call: Call<'_>| match call.spec.id {
         // Inside a transaction, SCRIPT LOAD reaches only one shard.
         Id::Eval | Id::ScriptLoad => scripts.lock().remember(call.args.at(1)),
@@ -284,11 +284,11 @@ fn update_script_cache(scripts: &SharedScripts, work: &Work) {
         _ => {}
     };
     match work {
-        Work::Command(command) if matches!(command.spec.id, Id::Eval | Id::ScriptFlush) => {
+        RequestBody::Command(command) if matches!(command.spec.id, Id::Eval | Id::ScriptFlush) => {
             update(command.as_call());
         }
-        Work::Command(_) => {}
-        Work::Transaction(transaction) => {
+        RequestBody::Command(_) => {}
+        RequestBody::Transaction(transaction) => {
             transaction.calls.iter().for_each(|call| update(call.as_call()));
         }
     }
@@ -315,7 +315,7 @@ impl Session for RoutedSession {
             self.since_shared_change = count_request(self.since_shared_change, specs);
             return root.transact(transaction);
         }
-        let work = Work::Transaction(Box::new(transaction));
+        let work = RequestBody::Transaction(Box::new(transaction));
         let caller = Rc::clone(self.caller.get_or_insert_default());
         self.route(SavedRequest { work, caller, tracked: None, blocked: None }, None);
     }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::exchange::Exchange;
 use super::{relay, remote};
-use crate::Machine;
+use crate::ShardHost;
 
 pub(super) type ConnectFuture = Pin<Box<dyn Future<Output = Result<Arc<Exchange>, Error>>>>;
 
@@ -26,8 +26,8 @@ pub(super) enum LocalMember {
     Serving,
 }
 
-/// Gives the router access to the shards. [`Host`] implements this trait for a real node, and tests
-/// use a fake.
+/// Gives the router access to the shards. [`NodeShardAccess`] implements this trait for a real
+/// node, and tests use a fake.
 pub(super) trait ShardAccess {
     fn layout(&self) -> Option<Arc<Layout>>;
     fn is_loading(&self) -> bool;
@@ -39,12 +39,12 @@ pub(super) trait ShardAccess {
     fn connect(&self, shard: ShardId, unread_bytes: Account) -> ConnectFuture;
 }
 
-pub(super) struct Host {
+pub(super) struct NodeShardAccess {
     pub(super) env: Env,
-    pub(super) machine: Machine,
+    pub(super) machine: ShardHost,
 }
 
-impl ShardAccess for Host {
+impl ShardAccess for NodeShardAccess {
     fn layout(&self) -> Option<Arc<Layout>> {
         self.machine.layout()
     }

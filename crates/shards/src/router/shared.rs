@@ -17,14 +17,14 @@ use tokio::sync::watch;
 
 use super::client_table::ClientTable;
 use super::exchange::Exchange;
-use super::group::{Group, RootServices};
+use super::group::{GroupMember, RootServices};
 use super::index_locations::SharedIndexLocations;
 use super::layout::Layout;
 use super::routes::{ROOT_UPSTREAM, Route, Routes};
 use super::script_cache::SharedScripts;
 use super::shard_access::{LocalMember, ShardAccess};
 use super::shared_state::SharedStateSync;
-use super::write_rounds::Rounds;
+use super::write_rounds::GroupCommitState;
 
 /// How often the router checks held requests for timeouts.
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -42,14 +42,14 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 pub(super) struct NodeState {
     pub(super) scripts: SharedScripts,
     pub(super) indexes: SharedIndexLocations,
-    pub(super) rounds: Arc<Mutex<Rounds>>,
+    pub(super) rounds: Arc<Mutex<GroupCommitState>>,
     unread_bytes: Account,
 }
 
 pub(super) struct RouterState {
     pub(super) env: Env,
     /// The node's member of the root group. `None` on a front thread.
-    pub(super) root: Option<Rc<dyn Group>>,
+    pub(super) root: Option<Rc<dyn GroupMember>>,
     pub(super) table: RefCell<ClientTable>,
     pub(super) state_sync: SharedStateSync,
     /// Publishes the number of shards in the router's current shard map.
@@ -65,10 +65,10 @@ pub(super) struct RouterState {
 }
 
 impl RouterState {
-    pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Rc<Self> {
+    pub(super) fn new(env: &Env, root: Rc<dyn GroupMember>) -> Rc<Self> {
         let unread_bytes = root.buffers().internal_account(bytes::Bytes::new());
         let node_wide = NodeState { unread_bytes, ..NodeState::default() };
-        let mut routes = Routes::new(env, Rc::<dyn Group>::clone(&root), node_wide);
+        let mut routes = Routes::new(env, Rc::<dyn GroupMember>::clone(&root), node_wide);
         routes.root_route.upstream = Some(ROOT_UPSTREAM);
         Self::with_routes(routes, Some(root))
     }
@@ -77,7 +77,7 @@ impl RouterState {
         Self::with_routes(Routes::new(env, root, node.clone()), None)
     }
 
-    fn with_routes(routes: Routes, root: Option<Rc<dyn Group>>) -> Rc<Self> {
+    fn with_routes(routes: Routes, root: Option<Rc<dyn GroupMember>>) -> Rc<Self> {
         Rc::new(Self {
             env: routes.env.clone(),
             root,
@@ -92,7 +92,7 @@ impl RouterState {
     }
 
     /// Returns the root group's member, for operations that only the main thread performs.
-    pub(super) fn root(&self) -> &dyn Group {
+    pub(super) fn root(&self) -> &dyn GroupMember {
         self.root.as_deref().expect("a front thread routes only data commands")
     }
 

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::routes::shard_index;
 use super::session::RoutedSession;
 use super::shared::RouterState;
-use crate::Machine;
+use crate::ShardHost;
 
 /// How long the response to a change of users, functions or settings waits for all shards to copy
 /// the change.
@@ -123,7 +123,7 @@ async fn confirm_shard_count(shared: &Rc<RouterState>, shards: u16) -> bool {
 
 /// Spawns a task for each current and future shard that keeps the shard's users, functions and
 /// settings up to date.
-pub(super) async fn sync_all_shards(shared: Weak<RouterState>, machine: Machine) {
+pub(super) async fn sync_all_shards(shared: Weak<RouterState>, machine: ShardHost) {
     let Some((env, mut shards)) =
         shared.upgrade().map(|shared| (shared.env.clone(), shared.shards.subscribe()))
     else {
@@ -140,7 +140,7 @@ pub(super) async fn sync_all_shards(shared: Weak<RouterState>, machine: Machine)
 
 /// Copies users, functions and settings to `shard` after a local client changes them, and whenever
 /// this node leads the shard and finds it out of date. Runs until the router is dropped.
-async fn sync_shard(shared: Weak<RouterState>, machine: Machine, shard: ShardId) {
+async fn sync_shard(shared: Weak<RouterState>, machine: ShardHost, shard: ShardId) {
     let Some(mut wanted) = shared.upgrade().map(|shared| shared.state_sync.wanted.subscribe())
     else {
         return;

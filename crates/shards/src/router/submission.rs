@@ -6,7 +6,7 @@ use std::rc::Rc;
 use quorate_api::command::{FORMAT_NEWEST, Routing};
 use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::{
-    DERIVED_KEYS_FORMAT, DataAccess, Decision, FullScope, Scope, decide, several_slots,
+    DERIVED_KEYS_FORMAT, DataAccess, FullScope, RoutingDecision, Scope, decide, several_slots,
 };
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
@@ -14,21 +14,21 @@ use quorate_api::{Answer, Call, Error, Reply};
 use super::blocked::BlockedCommand;
 use super::group_set::GroupSet;
 use super::layout::{Layout, NewNamespace};
-use super::part::{Part, PartScope, SplitSide, State};
+use super::part::{PartScope, RequestPart, SplitSide, State};
 use super::retry_timer::RetryTimer;
 use super::routes::Routes;
-use super::saved_request::{SavedRequest, Work};
+use super::saved_request::{RequestBody, SavedRequest};
 use super::scatter_gather::{Merger, ScatterGather};
 use super::script_cache::Sha;
 
-pub(super) enum Parts {
-    One(Part),
+pub(super) enum RequestParts {
+    One(RequestPart),
     Many(Box<ScatterGather>),
 }
 
-impl Parts {
+impl RequestParts {
     #[inline]
-    pub(super) fn all(&self) -> &[Part] {
+    pub(super) fn all(&self) -> &[RequestPart] {
         match self {
             Self::One(part) => std::slice::from_ref(part),
             Self::Many(scatter) => &scatter.parts,
@@ -36,7 +36,7 @@ impl Parts {
     }
 
     #[inline]
-    pub(super) fn all_mut(&mut self) -> &mut [Part] {
+    pub(super) fn all_mut(&mut self) -> &mut [RequestPart] {
         match self {
             Self::One(part) => std::slice::from_mut(part),
             Self::Many(scatter) => &mut scatter.parts,
@@ -45,59 +45,68 @@ impl Parts {
 
     /// The part at `index`. Parts are never removed while one of them is in flight, so the index
     /// of a pending response remains valid.
-    pub(super) fn at(&mut self, index: usize) -> &mut Part {
+    pub(super) fn at(&mut self, index: usize) -> &mut RequestPart {
         self.all_mut().get_mut(index).expect("parts are never removed")
     }
 
     /// Divides `work` into parts for the groups that own its data. Returns an error reply for the
     /// client, such as `CROSSSLOT`, if `work` cannot be routed.
     #[inline]
-    pub(super) fn route(work: &Work, routes: &Routes) -> Result<Self, Reply> {
+    pub(super) fn route(work: &RequestBody, routes: &Routes) -> Result<Self, Reply> {
         let layout = &routes.layout;
         if !layout.has_shards() {
             return Ok(Self::One(unsharded_part(work)));
         }
         match decide(layout.map.namespaces(), || routes.root.caches(), work.as_request()) {
-            Decision::One(scope) => Ok(Self::for_scope(work, layout, scope)),
+            RoutingDecision::One(scope) => Ok(Self::for_scope(work, layout, scope)),
             decision => Self::execute(decision, work, routes),
         }
     }
 
     #[inline]
-    fn for_scope(work: &Work, layout: &Rc<Layout>, scope: FullScope) -> Self {
-        Self::One(Part::for_scope(layout, scope, |new| side_of(work, new)))
+    fn for_scope(work: &RequestBody, layout: &Rc<Layout>, scope: FullScope) -> Self {
+        Self::One(RequestPart::for_scope(layout, scope, |new| side_of(work, new)))
     }
 
     /// Creates the parts that `decision` asks for. This function stays out of line, so that it adds
     /// no cost to a request with one scope.
     #[inline(never)]
-    fn execute(decision: Decision, work: &Work, routes: &Routes) -> Result<Self, Reply> {
+    fn execute(
+        decision: RoutingDecision,
+        work: &RequestBody,
+        routes: &Routes,
+    ) -> Result<Self, Reply> {
         let layout = &routes.layout;
         let scatter = match (decision, work) {
-            (Decision::Refused(refusal), _) => return Err(refusal),
-            (Decision::One(scope) | Decision::Import(scope) | Decision::WatchedRange(scope), _) => {
+            (RoutingDecision::Refused(refusal), _) => return Err(refusal),
+            (
+                RoutingDecision::One(scope)
+                | RoutingDecision::Import(scope)
+                | RoutingDecision::WatchedRange(scope),
+                _,
+            ) => {
                 check_one_shard(scope, layout)?;
                 return Ok(Self::for_scope(work, layout, scope));
             }
-            (Decision::DerivedKeys { scope, refusal }, _) => {
+            (RoutingDecision::DerivedKeys { scope, refusal }, _) => {
                 if routes.root.format() < DERIVED_KEYS_FORMAT {
                     return Err(refusal);
                 }
                 return Ok(Self::for_scope(work, layout, scope));
             }
-            (Decision::DividedTransaction, Work::Transaction(transaction)) => {
+            (RoutingDecision::DividedTransaction, RequestBody::Transaction(transaction)) => {
                 ScatterGather::by_keys(layout, work, Merger::of_transaction(transaction))?
             }
-            (Decision::Divided(merge), Work::Command(command)) => {
+            (RoutingDecision::Divided(merge), RequestBody::Command(command)) => {
                 let merger = Merger::new(merge, &command.as_call(), &*routes.env.rng);
                 ScatterGather::by_keys(layout, work, merger)?
             }
-            (Decision::Broadcast(recipients, merge), Work::Command(command)) => {
+            (RoutingDecision::Broadcast(recipients, merge), RequestBody::Command(command)) => {
                 let call = command.as_call();
                 let merger = Merger::new(merge, &call, &*routes.env.rng);
                 ScatterGather::by_shards(layout, &call, recipients, merger)
             }
-            (Decision::Index, _) => ScatterGather::by_index(work, routes),
+            (RoutingDecision::Index, _) => ScatterGather::by_index(work, routes),
             (decision, _) => unreachable!("{decision:?} applies to another kind of request"),
         };
         Ok(Self::Many(scatter))
@@ -111,13 +120,15 @@ const _: () = assert!(FORMAT_NEWEST == 7);
 
 /// Returns which side of the planned split would execute `work`.
 #[cold]
-fn side_of(work: &Work, new: &NewNamespace) -> SplitSide {
+fn side_of(work: &RequestBody, new: &NewNamespace) -> SplitSide {
     // The cache list is irrelevant, because divided and refused requests have the same side.
     match decide(&new.namespaces, || PrefixSet::EMPTY, work.as_request()) {
-        Decision::One(scope) | Decision::Import(scope) if scope.namespace == new.id => {
+        RoutingDecision::One(scope) | RoutingDecision::Import(scope)
+            if scope.namespace == new.id =>
+        {
             SplitSide::Child
         }
-        Decision::One(_) | Decision::Import(_) => SplitSide::Parent,
+        RoutingDecision::One(_) | RoutingDecision::Import(_) => SplitSide::Parent,
         _ => SplitSide::Both,
     }
 }
@@ -140,21 +151,20 @@ fn check_one_shard(full: FullScope, layout: &Layout) -> Result<(), Reply> {
 /// Routes `work` to the root group while the cluster has no shards. Cross-slot restrictions are not
 /// checked here: they apply only once the root group rejects the request after the first split.
 #[inline(never)]
-fn unsharded_part(work: &Work) -> Part {
+fn unsharded_part(work: &RequestBody) -> RequestPart {
     let need = |call: Call<'_>| DataAccess::of(call.db, call.spec, call.args);
-    let has_watches =
-        matches!(work, Work::Transaction(transaction) if !transaction.watches.is_empty());
+    let has_watches = matches!(work, RequestBody::Transaction(it) if !it.watches.is_empty());
     let has_keys = has_watches
         || work.any_call(|call| {
             !matches!(need(call), Ok(DataAccess::Nothing | DataAccess::One(Scope::Root)))
         });
     let is_root_only = !has_keys && !work.any_call(|call| need(call) == Ok(DataAccess::Nothing));
-    if is_root_only { Part::for_root() } else { Part::unscoped() }
+    if is_root_only { RequestPart::for_root() } else { RequestPart::unscoped() }
 }
 
 /// Whether a client's request can modify data, which determines when a retry is safe.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RequestKind {
     Read,
     Write,
     /// A write that runs a script, and so may have modified data even if its reply is an error.
@@ -162,11 +172,11 @@ pub(super) enum Kind {
 }
 
 /// One command or transaction from a client, tracked until the front-end reads its response.
-pub(super) struct Submission {
+pub(super) struct ClientRequest {
     /// A copy of the request for retries. `None` once the router will not send the request again.
     pub(super) saved: Option<SavedRequest>,
-    pub(super) parts: Parts,
-    pub(super) kind: Kind,
+    pub(super) parts: RequestParts,
+    pub(super) kind: RequestKind,
     /// The request modifies users, functions or settings, which every shard must then copy from the
     /// root group.
     pub(super) changes_shared_state: bool,
@@ -176,23 +186,23 @@ pub(super) struct Submission {
     pub(super) attached_scripts: Vec<Sha>,
 }
 
-impl Submission {
+impl ClientRequest {
     #[inline]
-    pub(super) fn new(saved: SavedRequest, parts: Parts) -> Self {
+    pub(super) fn new(saved: SavedRequest, parts: RequestParts) -> Self {
         let work = &saved.work;
-        let has_watches =
-            matches!(work, Work::Transaction(transaction) if !transaction.watches.is_empty());
+        let has_watches = matches!(work, RequestBody::Transaction(it) if !it.watches.is_empty());
         let is_write =
             has_watches || work.any_call(|call| call.spec.asked_for(call.args).is_write());
         let kind = if !is_write {
-            Kind::Read
+            RequestKind::Read
         } else if work.may_fail_halfway() {
-            Kind::Script
+            RequestKind::Script
         } else {
-            Kind::Write
+            RequestKind::Write
         };
-        let changes_shared_state = matches!(&parts, Parts::One(part) if part.shard == ShardId::ROOT)
-            && work.any_call(|call| call.spec.routing == Routing::Shared);
+        let is_for_root = matches!(&parts, RequestParts::One(it) if it.shard == ShardId::ROOT);
+        let changes_shared_state =
+            is_for_root && work.any_call(|call| call.spec.routing == Routing::Shared);
         Self {
             saved: Some(saved),
             parts,
@@ -205,13 +215,13 @@ impl Submission {
 
     /// Creates a submission without a saved copy of the request, so it cannot be retried.
     pub(super) fn without_request(state: State) -> Self {
-        let part = Part { state, ..Part::unscoped() };
-        let parts = Parts::One(part);
+        let part = RequestPart { state, ..RequestPart::unscoped() };
+        let parts = RequestParts::One(part);
         let attached_scripts = Vec::new();
         Self {
             saved: None,
             parts,
-            kind: Kind::Read,
+            kind: RequestKind::Read,
             changes_shared_state: false,
             retry_timer: RetryTimer::default(),
             attached_scripts,
@@ -243,12 +253,14 @@ impl Submission {
             return;
         }
         let outdated = match &mut self.parts {
-            Parts::Many(scatter) => return scatter.reroute(layout, &saved.work, shards),
-            Parts::One(part) => part,
+            RequestParts::Many(scatter) => return scatter.reroute(layout, &saved.work, shards),
+            RequestParts::One(part) => part,
         };
         let routed = match outdated.target {
-            PartScope::Shard(_) => Ok(Parts::One(Part::for_shard(layout, outdated.shard))),
-            _ => Parts::route(&saved.work, routes),
+            PartScope::Shard(_) => {
+                Ok(RequestParts::One(RequestPart::for_shard(layout, outdated.shard)))
+            }
+            _ => RequestParts::route(&saved.work, routes),
         };
         match routed {
             Ok(mut parts) => {
@@ -260,7 +272,7 @@ impl Submission {
     }
 }
 
-impl Kind {
+impl RequestKind {
     /// Returns whether a request of this kind that received `answer` may have modified data.
     pub(super) fn has_effect(self, answer: &Answer) -> bool {
         match answer {

@@ -14,7 +14,7 @@ use quorate_api::{Call, Error, OwnedArgs};
 use super::client::Client;
 use super::exchange::{BoxedRequest, SessionId};
 use super::routes::{Routes, UpstreamId};
-use super::saved_request::Work;
+use super::saved_request::RequestBody;
 use super::shared::RouterState;
 
 /// A client's `CLIENT TRACKING` settings, which the router replays to each member that it connects
@@ -54,13 +54,13 @@ impl Client {
 
     /// Returns the keys that the client may cache after `work`, for a request whose tracked keys
     /// the router has not saved. At worst, a superfluous key causes a superfluous invalidation.
-    pub(super) fn keys_to_track(&self, work: &Work) -> Option<Box<OwnedArgs>> {
+    pub(super) fn keys_to_track(&self, work: &RequestBody) -> Option<Box<OwnedArgs>> {
         if !self.tracking.as_ref()?.prefixes.is_empty() {
             return None;
         }
         let calls: Vec<Call<'_>> = match work {
-            Work::Command(command) => vec![command.as_call()],
-            Work::Transaction(all) => all.calls.iter().map(|call| call.as_call()).collect(),
+            RequestBody::Command(command) => vec![command.as_call()],
+            RequestBody::Transaction(all) => all.calls.iter().map(|call| call.as_call()).collect(),
         };
         let mut keys = Vec::new();
         for Call { spec, args, .. } in calls {

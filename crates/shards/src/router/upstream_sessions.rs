@@ -18,11 +18,11 @@ use quorate_api::{
 use super::divide::{reduce_command, reduce_transaction};
 use super::exchange::{BoxedRequest, SessionId, SessionSettings, WaitState};
 use super::group_set::GroupSet;
-use super::part::{Part, PartScope, first_slot_of};
+use super::part::{PartScope, RequestPart, first_slot_of};
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
-use super::saved_request::{SavedRequest, Work};
+use super::saved_request::{RequestBody, SavedRequest};
 use super::script_cache::{Sha, SharedScripts};
-use super::submission::{Kind, Submission};
+use super::submission::{ClientRequest, RequestKind};
 
 /// The first cluster format in which every node understands [`BoxedRequest::ReturnMessages`].
 const RETURN_MESSAGES_FORMAT: u64 = 7;
@@ -33,14 +33,14 @@ const IDLE_SENT_CAPACITY: usize = 64;
 
 /// Identifies one part of a client's request: the submission's sequence number, and the part's
 /// index within the submission.
-pub(super) type PartId = (u64, usize);
+pub(super) type RequestPartId = (u64, usize);
 
 /// The router's record of one client's session on one member.
 pub(super) struct UpstreamSession {
     pub(super) upstream: UpstreamId,
     shard: ShardId,
     /// The request parts that the member has not answered yet, oldest first.
-    pub(super) sent: VecDeque<PartId>,
+    pub(super) sent: VecDeque<RequestPartId>,
     /// The session settings that were last sent to the member. They are resent only when they
     /// change.
     sent_settings: Option<(Rc<SessionSettings>, Consistency)>,
@@ -69,7 +69,7 @@ pub(super) struct UpstreamSessions {
 /// next request only if their destinations differ.
 type Destination = (ShardId, u32, u16);
 
-fn destination_of(part: &Part) -> Option<Destination> {
+fn destination_of(part: &RequestPart) -> Option<Destination> {
     let FullScope { scope, version, .. } = part.scope()?;
     Some((part.shard, version, first_slot_of(scope)))
 }
@@ -231,10 +231,10 @@ impl UpstreamSessions {
         &mut self,
         routes: &mut Routes,
         upstream: UpstreamId,
-        submission: &mut Submission,
-        part_id: PartId,
+        submission: &mut ClientRequest,
+        part_id: RequestPartId,
     ) {
-        let Submission { saved: Some(saved), parts, kind, attached_scripts, .. } = submission
+        let ClientRequest { saved: Some(saved), parts, kind, attached_scripts, .. } = submission
         else {
             return;
         };
@@ -247,19 +247,19 @@ impl UpstreamSessions {
         }
         let id = self.id;
         let scope = part.scope();
-        if *kind == Kind::Script && scope.is_some() {
+        if *kind == RequestKind::Script && scope.is_some() {
             self.request_messages(routes, upstream);
         }
         let root = if upstream == ROOT_UPSTREAM { self.root.as_mut() } else { None };
         let (call, new_args) = match (&saved.work, rewrite) {
-            (Work::Command(command), Rewrite::Unchanged) => {
+            (RequestBody::Command(command), Rewrite::Unchanged) => {
                 if root.is_none() && !command.has_idempotency_key() {
                     let scope = scope.unwrap_or(FullScope::ROOT);
                     return routes.queue_saved(upstream, id, scope, command, consistency);
                 }
                 (command.as_call(), None)
             }
-            (Work::Command(command), Rewrite::Command(spec, args)) => {
+            (RequestBody::Command(command), Rewrite::Command(spec, args)) => {
                 (Call { spec, ..command.as_call() }, Some(args))
             }
             (_, Rewrite::Transaction(transaction)) => {
@@ -272,7 +272,7 @@ impl UpstreamSessions {
                     ),
                 };
             }
-            (Work::Transaction(_), _) => unreachable!("a transaction is sent as a copy"),
+            (RequestBody::Transaction(_), _) => unreachable!("a transaction is sent as a copy"),
         };
         let args = new_args.as_ref().map_or(call.args, OwnedArgs::as_args);
         let call = Call { args, consistency, ..call };
@@ -291,14 +291,14 @@ impl UpstreamSessions {
         routes: &mut Routes,
         upstream: UpstreamId,
         saved: &SavedRequest,
-        part: &Part,
-        part_id: PartId,
+        part: &RequestPart,
+        part_id: RequestPartId,
     ) -> Consistency {
         let id = self.id;
         let caller = &saved.caller;
         let requested = match &saved.work {
-            Work::Command(command) => command.consistency,
-            Work::Transaction(_) => Consistency::Configured,
+            RequestBody::Command(command) => command.consistency,
+            RequestBody::Transaction(_) => Consistency::Configured,
         };
         let session = self.find_or_insert(upstream, part.shard);
         let consistency = match requested {
@@ -352,7 +352,7 @@ impl UpstreamSessions {
             routes.rounds.allow_wait();
         }
         let tracked = saved.tracked.as_deref().map(|all| match (&part.target, &saved.work) {
-            (PartScope::Keys(_, positions), Work::Command(command)) => {
+            (PartScope::Keys(_, positions), RequestBody::Command(command)) => {
                 let args = command.as_call().args;
                 OwnedArgs::new(positions.iter().map(|at| args.at(*at)))
             }
@@ -372,12 +372,12 @@ impl UpstreamSessions {
         &mut self,
         routes: &mut Routes,
         saved: &mut SavedRequest,
-        part: &Part,
+        part: &RequestPart,
         attached_scripts: &mut Vec<Sha>,
     ) -> Rewrite {
         let command = match &saved.work {
-            Work::Command(command) => command,
-            Work::Transaction(transaction) => {
+            RequestBody::Command(command) => command,
+            RequestBody::Transaction(transaction) => {
                 if let PartScope::Keys(_, positions) = &part.target {
                     return Rewrite::Transaction(reduce_transaction(transaction, positions));
                 }
@@ -440,7 +440,7 @@ impl UpstreamSessions {
     fn attach_script_body(
         &mut self,
         scripts: &SharedScripts,
-        part: &Part,
+        part: &RequestPart,
         spec: &Spec,
         args: Args<'_>,
         attached_scripts: &mut Vec<Sha>,
@@ -471,7 +471,7 @@ impl UpstreamSessions {
         &mut self,
         upstream: UpstreamId,
         answer: &Answer,
-    ) -> Option<PartId> {
+    ) -> Option<RequestPartId> {
         let session = self.find(upstream)?;
         if session.may_lag {
             session.may_lag = answer.as_ref().map_or(true, Reply::is_error);
@@ -488,7 +488,7 @@ impl UpstreamSessions {
     pub(super) fn record_loaded_scripts(
         &mut self,
         scripts: &SharedScripts,
-        part: &Part,
+        part: &RequestPart,
         attached_scripts: Vec<Sha>,
         answer: &Answer,
     ) {

@@ -39,9 +39,9 @@ pub(super) type Epoch = u64;
 
 /// The requests and clients of a round, or one router's additions to them.
 #[derive(Default)]
-struct Counts {
+struct RoundCounts {
     requests: usize,
-    /// How many of the requests [may wait](WriteRounds::allow_wait).
+    /// How many of the requests [may wait](GroupCommit::allow_wait).
     deferrable: usize,
     clients: usize,
     has_full_batch: bool,
@@ -50,8 +50,8 @@ struct Counts {
 /// The state that all routers of a node share. Counts clients instead of writes, so that a client
 /// with pipelines never waits for itself.
 #[derive(Default)]
-pub(super) struct Rounds {
-    open: Counts,
+pub(super) struct GroupCommitState {
+    open: RoundCounts,
     gathered: PendingExchanges,
     /// The time at which the open round times out. `None` until the round begins to wait.
     deadline: Option<Mono>,
@@ -70,7 +70,7 @@ pub(super) struct Rounds {
     backoff: Duration,
 }
 
-impl Rounds {
+impl GroupCommitState {
     /// Returns until when the open round waits, or `None` if its batches must be sent.
     fn wait_until(&mut self, shards: usize, clock: &dyn Clock) -> Option<Mono> {
         if self.open.clients >= self.active - self.active / MISSING_ONE_IN {
@@ -112,7 +112,7 @@ impl Rounds {
         if self.open.clients > 0 && self.active >= CLIENTS_MIN {
             self.sent_at = clock.now();
         }
-        self.open = Counts::default();
+        self.open = RoundCounts::default();
         self.deadline = None;
         self.return_deadline = None;
         std::mem::take(&mut self.gathered)
@@ -122,8 +122,8 @@ impl Rounds {
 /// One router's handle to the node's write rounds. Locks the shared state once per batch, not once
 /// per request.
 #[derive(Default)]
-pub(super) struct WriteRounds {
-    shared: Arc<Mutex<Rounds>>,
+pub(super) struct GroupCommit {
+    shared: Arc<Mutex<GroupCommitState>>,
     local: PendingCounts,
     /// The router at which a round begins to wait is responsible for the round's deadline.
     timer: Option<(Mono, Sleep)>,
@@ -134,16 +134,16 @@ pub(super) struct WriteRounds {
 #[derive(Default)]
 struct PendingCounts {
     epoch: Epoch,
-    queued: Counts,
+    queued: RoundCounts,
     answered: usize,
 }
 
 impl PendingCounts {
     fn add_to<'a>(
         &mut self,
-        shared: &'a Mutex<Rounds>,
+        shared: &'a Mutex<GroupCommitState>,
         clock: &dyn Clock,
-    ) -> MutexGuard<'a, Rounds> {
+    ) -> MutexGuard<'a, GroupCommitState> {
         let mut rounds = shared.lock().unwrap_or_else(PoisonError::into_inner);
         let next = Self { epoch: rounds.epoch, ..Self::default() };
         let Self { epoch, queued, answered } = std::mem::replace(self, next);
@@ -164,8 +164,8 @@ impl PendingCounts {
     }
 }
 
-impl WriteRounds {
-    pub(super) fn new(shared: Arc<Mutex<Rounds>>) -> Self {
+impl GroupCommit {
+    pub(super) fn new(shared: Arc<Mutex<GroupCommitState>>) -> Self {
         Self { shared, local: PendingCounts::default(), timer: None }
     }
 
@@ -281,7 +281,7 @@ mod tests {
         NOW.set(NOW.get() + time);
     }
 
-    fn holds(rounds: &mut WriteRounds) -> bool {
+    fn holds(rounds: &mut GroupCommit) -> bool {
         let mut is_gathered = false;
         let cx = &mut Context::from_waker(Waker::noop());
         rounds.flush(SHARDS, &ManualClock, cx, |_| is_gathered = true);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     /// Queues a pipeline of `depth` writes for each client, and returns whether the writes wait.
-    fn write(rounds: &mut WriteRounds, clients: usize, depth: usize) -> bool {
+    fn write(rounds: &mut GroupCommit, clients: usize, depth: usize) -> bool {
         for _ in 0..clients {
             rounds.join();
             for _ in 0..depth {
@@ -300,14 +300,14 @@ mod tests {
         holds(rounds)
     }
 
-    fn answer(rounds: &mut WriteRounds, epoch: Epoch, clients: usize) {
+    fn answer(rounds: &mut GroupCommit, epoch: Epoch, clients: usize) {
         (0..clients).for_each(|_| rounds.leave(epoch));
         rounds.report_responses(&ManualClock);
     }
 
     /// Returns the state in which the first round is about to be answered.
-    fn with_in_flight(clients: usize) -> WriteRounds {
-        let mut rounds = WriteRounds::default();
+    fn with_in_flight(clients: usize) -> GroupCommit {
+        let mut rounds = GroupCommit::default();
         assert!(!write(&mut rounds, clients, 1));
         advance(COMMIT_TIME);
         rounds
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_few_clients_never_wait_and_need_no_timer() {
-        let mut rounds = WriteRounds::default();
+        let mut rounds = GroupCommit::default();
         for depth in (1..CLIENTS_MIN).rev() {
             assert!(!write(&mut rounds, 1, 10 * depth));
         }
@@ -386,7 +386,7 @@ mod tests {
     #[test]
     fn a_round_waits_for_the_clients_of_another_router() {
         let mut first = with_in_flight(24);
-        let mut second = WriteRounds::new(Arc::clone(&first.shared));
+        let mut second = GroupCommit::new(Arc::clone(&first.shared));
         assert!(write(&mut second, 24, 1));
         answer(&mut first, 0, 24);
         assert!(write(&mut first, 12, 1));

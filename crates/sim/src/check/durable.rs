@@ -6,12 +6,12 @@
 //! database recovery*, 1983.
 
 use super::violation::Violation;
-use super::writers::Writers;
+use super::writers::WriteIndex;
 use crate::history::{Command, History, Key, Outcome, Reply};
 
 /// Checks the final reads against the acknowledged writes.
 pub fn check(history: &History) -> Vec<Violation> {
-    let writers = Writers::new(history);
+    let writers = WriteIndex::new(history);
     let mut violations = Vec::new();
     for operation in history.operations.iter().filter(|operation| operation.last) {
         for (command, reply) in operation.answered() {
@@ -30,7 +30,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-fn lost_register(writers: &Writers<'_>, key: &Key, reply: &Reply) -> Option<String> {
+fn lost_register(writers: &WriteIndex<'_>, key: &Key, reply: &Reply) -> Option<String> {
     let lost = match reply.value() {
         Some(value) => writers.overwriting(key, writers.of(key, value)?)?,
         None => writers.never_deleted(key)?,

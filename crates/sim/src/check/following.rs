@@ -28,7 +28,7 @@ pub const WITHIN: Duration = Duration::from_secs(35);
 
 /// The configuration that the shards copy from the root group.
 #[derive(Clone, Debug, PartialEq)]
-pub struct CopiedConfig {
+pub struct RootConfig {
     users: Vec<Arc<StoredUser>>,
     libraries: Option<Vec<Bytes>>,
     events: KeyEvents,
@@ -36,7 +36,7 @@ pub struct CopiedConfig {
     caches: Arc<PrefixSet>,
 }
 
-impl CopiedConfig {
+impl RootConfig {
     /// Extracts the copied configuration from `state`.
     pub fn of(state: &Keyspace) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl CopiedConfig {
 pub fn check<'a>(
     layout: &Layout,
     statuses: &[(ShardId, Status)],
-    copied: impl Fn(ShardId) -> Option<&'a CopiedConfig>,
+    copied: impl Fn(ShardId) -> Option<&'a RootConfig>,
 ) -> Vec<Violation> {
     let leader = |group| {
         let leading = statuses.iter().filter(|(of, it)| *of == group && it.role == Role::Leader);

@@ -97,14 +97,14 @@ enum Verdict {
 
 /// An event of the group: `Call(n)` or `Return(n)` of its n-th operation.
 #[derive(Clone, Copy)]
-enum Step {
+enum HistoryEvent {
     Call(usize),
     Return(usize),
 }
 
 /// The events, as a linked list from which operations can be removed and put back.
 struct EventList {
-    steps: Vec<Step>,
+    steps: Vec<HistoryEvent>,
     /// The index of the next step plus one; 0 is the head.
     next: Vec<usize>,
     previous: Vec<usize>,
@@ -116,23 +116,23 @@ impl EventList {
     fn new(operations: &[&Operation]) -> Self {
         let mut events = Vec::new();
         for (number, operation) in operations.iter().enumerate() {
-            events.push((operation.called.order, Step::Call(number)));
+            events.push((operation.called.order, HistoryEvent::Call(number)));
             if let (Outcome::Done(_), Some(returned)) = (&operation.outcome, operation.returned) {
-                events.push((returned.order, Step::Return(number)));
+                events.push((returned.order, HistoryEvent::Return(number)));
             }
         }
         events.sort_unstable_by_key(|(order, _)| *order);
-        let steps: Vec<Step> = events.into_iter().map(|(_, step)| step).collect();
+        let steps: Vec<HistoryEvent> = events.into_iter().map(|(_, step)| step).collect();
         let mut call_at = vec![0; operations.len()];
         let mut return_at = vec![None; operations.len()];
         for (place, step) in steps.iter().enumerate() {
             match step {
-                Step::Call(number) => {
+                HistoryEvent::Call(number) => {
                     if let Some(call) = call_at.get_mut(*number) {
                         *call = place + 1;
                     }
                 }
-                Step::Return(number) => {
+                HistoryEvent::Return(number) => {
                     if let Some(returned) = return_at.get_mut(*number) {
                         *returned = Some(place + 1);
                     }
@@ -149,7 +149,7 @@ impl EventList {
         self.next.get(place).copied().unwrap_or(usize::MAX)
     }
 
-    fn step(&self, place: usize) -> Option<Step> {
+    fn step(&self, place: usize) -> Option<HistoryEvent> {
         self.steps.get(place.checked_sub(1)?).copied()
     }
 
@@ -232,7 +232,7 @@ fn search(group: &KeyGroup<'_>) -> Verdict {
             return Verdict::Linearizable;
         }
         match chain.step(place) {
-            Some(Step::Call(number)) => {
+            Some(HistoryEvent::Call(number)) => {
                 let mut before = earlier.get(number).into_iter().flatten();
                 let waits =
                     duplicates.get(number).copied().flatten().is_some_and(|it| !placed.has(it))
@@ -251,7 +251,7 @@ fn search(group: &KeyGroup<'_>) -> Verdict {
                     place = chain.after(place);
                 }
             }
-            Some(Step::Return(number)) => {
+            Some(HistoryEvent::Return(number)) => {
                 if stack.len() >= furthest.depth {
                     furthest =
                         LongestPrefix { depth: stack.len(), stuck: number, model: model.clone() };

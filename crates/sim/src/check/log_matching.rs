@@ -14,11 +14,11 @@ use super::violation::Violation;
 /// Maps the index and term of each appended entry to the previous entry's term, if known, and a
 /// checksum.
 #[derive(Debug, Default)]
-pub struct Logs {
+pub struct AppendedEntries {
     entries: BTreeMap<(Index, Term), (Option<Term>, u32)>,
 }
 
-impl Logs {
+impl AppendedEntries {
     /// Records an appended entry, and reports a different entry with the same index and term.
     pub fn appended(&mut self, entry: AppendedEntry) -> Option<Violation> {
         let AppendedEntry { index, term, before, print } = entry;

@@ -15,7 +15,7 @@ const SAFETY: &str = "state machine safety";
 
 /// The state of a member at an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct State {
+pub struct StateDigest {
     /// The digest of all changes.
     pub digest: u64,
     /// The hash of all records, if it was computed.
@@ -26,7 +26,7 @@ pub struct State {
 #[derive(Clone, Copy, Debug)]
 struct FirstReport {
     node: NodeId,
-    state: State,
+    state: StateDigest,
 }
 
 /// The entries and states that the members have reported, by log index.
@@ -42,7 +42,7 @@ pub struct StateReports {
 
 impl StateReports {
     /// Records the state with which `node` has started, or which it has installed from a snapshot.
-    pub fn stood(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
+    pub fn stood(&mut self, node: NodeId, index: Index, state: StateDigest) -> Option<Violation> {
         self.applied.insert(node, index);
         self.compare(node, index, state)
     }
@@ -53,7 +53,7 @@ impl StateReports {
         node: NodeId,
         index: Index,
         term: Term,
-        state: State,
+        state: StateDigest,
     ) -> Option<Violation> {
         let last = self.applied.insert(node, index);
         if last.is_some_and(|last| last.next() != index) {
@@ -70,7 +70,7 @@ impl StateReports {
         node: NodeId,
         index: Index,
         term: Term,
-        state: State,
+        state: StateDigest,
     ) -> Option<Violation> {
         let first = *self.terms.entry(index).or_insert(term);
         if first != term {
@@ -87,7 +87,7 @@ impl StateReports {
     }
 
     /// Compares the state of `node` at `index` with the first state reported for that index.
-    pub fn compare(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
+    pub fn compare(&mut self, node: NodeId, index: Index, state: StateDigest) -> Option<Violation> {
         let first = self.states.entry(index).or_insert(FirstReport { node, state });
         first.state.content = first.state.content.or(state.content);
         let differs = first.state.digest != state.digest

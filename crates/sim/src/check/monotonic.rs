@@ -11,7 +11,7 @@ mod revisions;
 use std::collections::BTreeMap;
 
 use super::violation::Violation;
-use super::writers::Writers;
+use super::writers::WriteIndex;
 use crate::history::{ClientId, Command, History, Key, Operation, Reply, Value};
 
 /// A session and its connection. The connection is 0 unless the session uses stale reads.
@@ -24,7 +24,7 @@ fn who(operation: &Operation) -> SessionKey {
 
 /// The state of a key that a session has seen.
 #[derive(Clone, Copy)]
-enum State<'a> {
+enum KeyState<'a> {
     Absent,
     Value(&'a Value),
     /// The value of a counter.
@@ -36,7 +36,7 @@ enum State<'a> {
 /// The latest state of a key that a session has observed.
 struct LastRead<'a> {
     operation: &'a Operation,
-    state: State<'a>,
+    state: KeyState<'a>,
     /// The last value before the key was absent.
     before: Option<&'a Value>,
 }
@@ -44,7 +44,7 @@ struct LastRead<'a> {
 /// Compares each read with what the same session has seen before: of the same key by value, and of
 /// all keys by revision.
 pub fn check(history: &History) -> Vec<Violation> {
-    let writers = Writers::new(history);
+    let writers = WriteIndex::new(history);
     let mut seen: BTreeMap<(SessionKey, &Key), LastRead<'_>> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
@@ -61,8 +61,8 @@ pub fn check(history: &History) -> Vec<Violation> {
                 violations.push(Violation::new("monotonic", evidence));
             }
             let before = last.and_then(|last| match (last.state, state) {
-                (State::Value(value), State::Absent) => Some(value),
-                (State::Absent, State::Absent) => last.before,
+                (KeyState::Value(value), KeyState::Absent) => Some(value),
+                (KeyState::Absent, KeyState::Absent) => last.before,
                 _ => None,
             });
             seen.insert((who(operation), key), LastRead { operation, state, before });
@@ -73,48 +73,54 @@ pub fn check(history: &History) -> Vec<Violation> {
 }
 
 /// The state of the key that this reply proves.
-fn state<'a>(writers: &Writers<'_>, command: &'a Command, reply: &'a Reply) -> Option<State<'a>> {
+fn state<'a>(
+    writers: &WriteIndex<'_>,
+    command: &'a Command,
+    reply: &'a Reply,
+) -> Option<KeyState<'a>> {
     match (command, reply) {
-        (Command::Get(_) | Command::Read(_), Reply::Nil) => Some(State::Absent),
+        (Command::Get(_) | Command::Read(_), Reply::Nil) => Some(KeyState::Absent),
         (Command::Get(_) | Command::Read(_), reply) => {
             let value = reply.value()?;
             let known = writers.of(command.key(), value).is_some();
             let count = value.parse().ok().filter(|_| !known);
-            Some(count.map_or(State::Value(value), State::Count))
+            Some(count.map_or(KeyState::Value(value), KeyState::Count))
         }
         (Command::Del(_), Reply::Int(_) | Reply::Gone) | (Command::Remove(..), Reply::Ok) => {
-            Some(State::Absent)
+            Some(KeyState::Absent)
         }
-        (Command::Incr(_), Reply::Int(count)) => Some(State::Count(*count)),
-        (Command::Append(..), Reply::Int(length)) => Some(State::Length(*length)),
-        (command, reply) => command.written().filter(|_| reply.is_done()).map(State::Value),
+        (Command::Incr(_), Reply::Int(count)) => Some(KeyState::Count(*count)),
+        (Command::Append(..), Reply::Int(length)) => Some(KeyState::Length(*length)),
+        (command, reply) => command.written().filter(|_| reply.is_done()).map(KeyState::Value),
     }
 }
 
 /// Returns true if `new`, the result of `read`, is older than the state in `last`.
 fn goes_back(
-    writers: &Writers<'_>,
+    writers: &WriteIndex<'_>,
     key: &Key,
     last: &LastRead<'_>,
-    new: State<'_>,
+    new: KeyState<'_>,
     read: &Operation,
 ) -> bool {
     let length = |value: &Value| i64::try_from(value.len()).unwrap_or(i64::MAX);
     match (last.state, new) {
-        (State::Value(old), State::Value(new)) => {
+        (KeyState::Value(old), KeyState::Value(new)) => {
             match (writers.of(key, old), writers.of(key, new)) {
                 (Some(old), Some(new)) => new.precedes(old),
                 _ => writers.is_list(key) && !new.starts_with(&**old),
             }
         }
-        (State::Length(old), State::Value(new)) => length(new) < old,
-        (State::Count(old), State::Count(new)) => new < old,
-        (State::Value(old), State::Absent) => !writers.may_be_gone(key, writers.of(key, old), read),
+        (KeyState::Length(old), KeyState::Value(new)) => length(new) < old,
+        (KeyState::Count(old), KeyState::Count(new)) => new < old,
+        (KeyState::Value(old), KeyState::Absent) => {
+            !writers.may_be_gone(key, writers.of(key, old), read)
+        }
         // An absent counter counts as 0.
-        (State::Count(1..) | State::Length(_), State::Absent) => {
+        (KeyState::Count(1..) | KeyState::Length(_), KeyState::Absent) => {
             !writers.may_be_gone(key, None, read)
         }
-        (State::Absent, State::Value(new)) => {
+        (KeyState::Absent, KeyState::Value(new)) => {
             let deletes = last.operation.commands.iter().any(Command::is_deletion);
             last.before == Some(new)
                 || deletes && writers.of(key, new).is_some_and(|new| new.precedes(last.operation))

@@ -13,7 +13,7 @@ use quorate_api::namespace::NamespaceId;
 use quorate_api::shards::{KeySet, Slots};
 use quorate_api::slot::slot;
 use quorate_api::{OwnedCall, Reply};
-use quorate_keyspace::{Budget, Keyspace, Read};
+use quorate_keyspace::{Keyspace, ReadBudget, ReadOutcome};
 
 use super::violation::Violation;
 
@@ -60,8 +60,9 @@ pub fn check(owned: &KeySet, state: &Keyspace) -> Option<Violation> {
             let evidence = format!("at {}, database {db} has {what}", state.applied());
             Some(Violation::new("ownership", evidence))
         };
-        let read = frozen.read(&Budget::of_memory(u64::MAX), 0, db, all.spec, all.args.as_args());
-        let Ok(Read::Reply(Reply::Array(keys))) = read else {
+        let read =
+            frozen.read(&ReadBudget::of_memory(u64::MAX), 0, db, all.spec, all.args.as_args());
+        let Ok(ReadOutcome::Reply(Reply::Array(keys))) = read else {
             return wrong(format!("no list of its keys: {read:?}"));
         };
         if db != 0 && keys.is_empty() && !owned.has_databases && owned.namespaces.is_slots_only() {

@@ -20,7 +20,7 @@ pub enum PushOutcome {
 
 /// The clients' pushes and pops. Every element is unique.
 #[derive(Clone, Debug, Default)]
-pub struct Queues {
+pub struct QueueHistory {
     /// The elements that were pushed.
     pub pushed: BTreeMap<String, PushOutcome>,
     /// The elements that clients have received from a pop.
@@ -34,7 +34,7 @@ pub struct Queues {
 }
 
 /// Checks that no element was lost, duplicated, or present without a successful push.
-pub fn check(queues: &Queues) -> Vec<Violation> {
+pub fn check(queues: &QueueHistory) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut seen = BTreeSet::new();
     for element in queues.popped.iter().chain(&queues.left) {
@@ -70,11 +70,11 @@ pub fn check(queues: &Queues) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    fn queues(popped: &[&str], interrupted: usize, left: &[&str]) -> Queues {
+    fn queues(popped: &[&str], interrupted: usize, left: &[&str]) -> QueueHistory {
         let pushed =
             [("a", PushOutcome::Done), ("b", PushOutcome::Unknown), ("c", PushOutcome::Refused)];
         let owned = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect();
-        Queues {
+        QueueHistory {
             pushed: pushed.map(|(element, how)| (element.to_owned(), how)).into(),
             popped: owned(popped),
             sent_at: [("a".to_owned(), SimTime::from_ms(2))].into(),
@@ -90,7 +90,7 @@ mod tests {
         }
         for bad in [
             queues(&[], 0, &[]),
-            Queues { interrupted_at: vec![SimTime::from_ms(1)], ..queues(&[], 0, &[]) },
+            QueueHistory { interrupted_at: vec![SimTime::from_ms(1)], ..queues(&[], 0, &[]) },
             queues(&["a", "a"], 0, &[]),
             queues(&["a"], 0, &["a"]),
             queues(&["a", "c"], 0, &[]),

@@ -18,13 +18,13 @@ use quorate_node::shards::Layout;
 use super::violation::Violation;
 
 /// Maps each member's name to its node ID and whether it is a voter.
-type Rows = BTreeMap<String, (u64, bool)>;
+type MembersByName = BTreeMap<String, (u64, bool)>;
 
 /// The members of a group, as of the newest state that was seen.
 #[derive(Debug, Default)]
-struct Table {
+struct GroupMembership {
     applied: u64,
-    members: Rows,
+    members: MembersByName,
     /// The names of former members, which appeared in an earlier state but not in this one.
     left: BTreeSet<String>,
     /// The smallest number of voters that any placement of this group has specified.
@@ -33,9 +33,9 @@ struct Table {
     swapped: BTreeSet<u64>,
 }
 
-impl Table {
+impl GroupMembership {
     /// Updates the table if `status` is newer, and then returns the previous members.
-    fn see(&mut self, status: &Status) -> Option<Rows> {
+    fn see(&mut self, status: &Status) -> Option<MembersByName> {
         if status.applied <= self.applied {
             return None;
         }
@@ -53,8 +53,8 @@ impl Table {
 
     /// Returns true if a voter was demoted before its replacement was promoted. A swap does both in
     /// one change, so it never reduces the number of voters.
-    fn takes_vote_first(&self, before: &Rows) -> bool {
-        let voters = |rows: &Rows| rows.values().filter(|(_, votes)| *votes).count();
+    fn takes_vote_first(&self, before: &MembersByName) -> bool {
+        let voters = |rows: &MembersByName| rows.values().filter(|(_, votes)| *votes).count();
         let is_demoted = |node| self.has((node, false)) && !self.swapped.contains(&node);
         before.values().any(|&(node, voted)| voted && is_demoted(node))
             && voters(&self.members) < voters(before)
@@ -64,14 +64,14 @@ impl Table {
 
 /// The observed membership of every Raft group.
 #[derive(Debug, Default)]
-pub struct Removals {
-    root: Table,
-    shards: BTreeMap<ShardId, Table>,
+pub struct RemovalChecker {
+    root: GroupMembership,
+    shards: BTreeMap<ShardId, GroupMembership>,
     /// The nodes that a shard without a placement has removed, with their IDs in the root group.
     removed: BTreeSet<(ShardId, String, u64)>,
 }
 
-impl Removals {
+impl RemovalChecker {
     /// Records the voters that `configuration` of `shard` replaces by as many new voters.
     pub fn see_swap(&mut self, shard: ShardId, configuration: &MembershipConfig) {
         let MembershipConfig { voters, voters_outgoing, .. } = configuration;
@@ -114,7 +114,7 @@ impl Removals {
                 found.push(Violation::new("let go", evidence));
             }
         }
-        found.extend(self.shards.iter().find_map(|(shard, Table { members, .. })| {
+        found.extend(self.shards.iter().find_map(|(shard, GroupMembership { members, .. })| {
             let name = self.root.left.iter().find(|it| members.get(*it).is_some_and(|it| it.1))?;
             let evidence = format!("{name} was removed, and votes in shard {shard}: {members:?}");
             Some(Violation::new("removed last", evidence))
@@ -137,18 +137,22 @@ impl Removals {
 mod tests {
     use super::*;
 
-    fn rows(votes: [bool; 4]) -> Rows {
+    fn rows(votes: [bool; 4]) -> MembersByName {
         (1..).zip(votes).map(|(node, votes)| (format!("n{node}"), (node, votes))).collect()
     }
 
     #[test]
     fn a_demotion_is_reported_but_a_swap_is_not_while_the_placement_lists_more_nodes() {
         let before = rows([true, true, true, false]);
-        let after = |votes| Table { members: rows(votes), placed: Some(4), ..Table::default() };
+        let after = |votes| GroupMembership {
+            members: rows(votes),
+            placed: Some(4),
+            ..GroupMembership::default()
+        };
         assert!(after([true, false, true, false]).takes_vote_first(&before));
         assert!(!after([true, false, true, true]).takes_vote_first(&before));
         let joint = rows([true; 4]);
-        let swap = Table { swapped: [2].into(), ..after([true, false, true, true]) };
+        let swap = GroupMembership { swapped: [2].into(), ..after([true, false, true, true]) };
         assert!(!swap.takes_vote_first(&joint));
     }
 }

@@ -19,9 +19,9 @@ use super::violation::Violation;
 
 /// The keys that each group owns, according to the newest state of any of its members.
 #[derive(Debug, Default)]
-pub struct Owners(BTreeMap<ShardId, KeySet>);
+pub struct KeyOwnership(BTreeMap<ShardId, KeySet>);
 
-impl Owners {
+impl KeyOwnership {
     /// Records that `group` serves `keys`. A child shard serves its keys from its first commit on.
     pub fn see(&mut self, group: ShardId, keys: &KeySet) -> Option<Violation> {
         if self.0.get(&group) == Some(keys) {
@@ -115,7 +115,7 @@ mod tests {
     fn a_slot_with_two_owners_or_with_none_is_found() {
         let layout = Layout { map: Arc::new(ShardMap::even(2)), ..Layout::default() };
         let half = |shard| layout.map.owner(ShardId(shard)).unwrap().keys();
-        let mut owners = Owners::default();
+        let mut owners = KeyOwnership::default();
         assert!(owners.see(ShardId::ROOT, &KeySet::default()).is_none());
         assert!(owners.see(ShardId(1), &half(1)).is_none());
         assert!(owners.differences(&layout).is_some(), "the child has not begun");
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn nested_namespaces_overlap_only_if_a_parent_keeps_its_old_table() {
-        let (mut map, mut owners) = (ShardMap::even(1), Owners::default());
+        let (mut map, mut owners) = (ShardMap::even(1), KeyOwnership::default());
         for prefix in ["a:", "a:b:"] {
             let plan = map.plan_namespace(&[Prefix::new(0, prefix).unwrap()]).unwrap();
             let before = map.owner(plan.parent).unwrap().keys();

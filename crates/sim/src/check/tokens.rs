@@ -17,9 +17,11 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::losses::Incidents;
+pub use self::losses::LossCauses;
 use super::violation::Violation;
-use crate::ledger::{Answer, Container, ContainerKind, Effect, Record, RequestLog, Token};
+use crate::ledger::{
+    Container, ContainerKind, ContainerOp, RequestLog, RequestOutcome, RequestRecord, UniqueToken,
+};
 
 /// The number of violations of each property that are reported. Further ones have the same cause.
 const REPORTED_MAX: usize = 3;
@@ -27,22 +29,22 @@ const REPORTED_MAX: usize = 3;
 /// The requests that have used one container.
 #[derive(Default)]
 struct ContainerOps<'a> {
-    puts: BTreeMap<Token, &'a Record>,
-    takes: Vec<(&'a Record, Effect)>,
-    counts: Vec<&'a Record>,
-    subscriptions: Vec<&'a Record>,
-    searches: Vec<(&'a Record, Token)>,
+    puts: BTreeMap<UniqueToken, &'a RequestRecord>,
+    takes: Vec<(&'a RequestRecord, ContainerOp)>,
+    counts: Vec<&'a RequestRecord>,
+    subscriptions: Vec<&'a RequestRecord>,
+    searches: Vec<(&'a RequestRecord, UniqueToken)>,
     /// The final read. Without one, the liveness check fails instead.
-    last: Option<&'a Record>,
+    last: Option<&'a RequestRecord>,
 }
 
 impl<'a> ContainerOps<'a> {
-    fn deliveries(&self) -> impl Iterator<Item = &'a Record> {
+    fn deliveries(&self) -> impl Iterator<Item = &'a RequestRecord> {
         self.takes.iter().map(|(record, _)| *record)
     }
 
     /// All requests whose replies contain tokens.
-    fn readers(&self) -> impl Iterator<Item = &'a Record> {
+    fn readers(&self) -> impl Iterator<Item = &'a RequestRecord> {
         let searches = self.searches.iter().map(|(record, _)| *record);
         self.deliveries().chain(self.subscriptions.iter().copied()).chain(searches).chain(self.last)
     }
@@ -54,13 +56,15 @@ fn uses_by_container(ledger: &RequestLog) -> BTreeMap<&Container, ContainerOps<'
         for (container, effect) in &record.effects {
             let uses = all.entry(container).or_default();
             match *effect {
-                Effect::Put(token) => drop(uses.puts.insert(token, record)),
-                Effect::Take(_) | Effect::BlockingTake(_) => uses.takes.push((record, *effect)),
-                Effect::Count => uses.counts.push(record),
-                Effect::Find(token) => uses.searches.push((record, token)),
-                Effect::Listen => uses.subscriptions.push(record),
-                Effect::ReadLast if record.is_done() => uses.last = Some(record),
-                Effect::ReadLast => {}
+                ContainerOp::Put(token) => drop(uses.puts.insert(token, record)),
+                ContainerOp::Take(_) | ContainerOp::BlockingTake(_) => {
+                    uses.takes.push((record, *effect));
+                }
+                ContainerOp::Count => uses.counts.push(record),
+                ContainerOp::Find(token) => uses.searches.push((record, token)),
+                ContainerOp::Listen => uses.subscriptions.push(record),
+                ContainerOp::ReadLast if record.is_done() => uses.last = Some(record),
+                ContainerOp::ReadLast => {}
             }
         }
     }
@@ -68,12 +72,13 @@ fn uses_by_container(ledger: &RequestLog) -> BTreeMap<&Container, ContainerOps<'
 }
 
 /// Checks every request in `ledger`. `incidents` are the events that limit a guarantee.
-pub fn check(ledger: &RequestLog, incidents: &Incidents) -> Vec<Violation> {
-    let unexpected = ledger.records.iter().filter(|it| matches!(it.answer, Answer::Unexpected(_)));
+pub fn check(ledger: &RequestLog, incidents: &LossCauses) -> Vec<Violation> {
+    let unexpected =
+        ledger.records.iter().filter(|it| matches!(it.answer, RequestOutcome::Unexpected(_)));
     let mut found = Vec::from_iter(unexpected.map(|it| Violation::new("replies", it.to_string())));
     let containers = uses_by_container(ledger);
     let readers = containers.values().flat_map(ContainerOps::readers);
-    let seen: BTreeSet<Token> = readers.flat_map(Record::tokens).copied().collect();
+    let seen: BTreeSet<UniqueToken> = readers.flat_map(RequestRecord::tokens).copied().collect();
     for (container, uses) in &containers {
         found.extend(refused_tokens(uses));
         found.extend(messages::check(uses, incidents));
@@ -96,7 +101,7 @@ fn refused_tokens(uses: &ContainerOps<'_>) -> Vec<Violation> {
         for token in reader.tokens() {
             let why = match uses.puts.get(token) {
                 None => "nobody wrote there".to_owned(),
-                Some(put) if matches!(put.answer, Answer::Refused(_)) => {
+                Some(put) if matches!(put.answer, RequestOutcome::Refused(_)) => {
                     format!("was refused: {put}")
                 }
                 Some(_) => continue,
@@ -109,7 +114,7 @@ fn refused_tokens(uses: &ContainerOps<'_>) -> Vec<Violation> {
 
 fn duplicates(shape: ContainerKind, uses: &ContainerOps<'_>) -> Vec<Violation> {
     // Each group of replies may contain a token only once.
-    let groups: Vec<Vec<&Record>> = match shape {
+    let groups: Vec<Vec<&RequestRecord>> = match shape {
         ContainerKind::Channel => uses.subscriptions.iter().map(|it| vec![*it]).collect(),
         ContainerKind::Stream => vec![uses.deliveries().collect(), Vec::from_iter(uses.last)],
         ContainerKind::Log

@@ -28,7 +28,7 @@ const TOLD_MAX: usize = 2;
 
 /// A watch response, which claims to contain all changes to a key range in a range of revisions.
 #[derive(Clone, Debug)]
-pub struct Delivery {
+pub struct WatchBatch {
     /// The watched key range.
     pub range: KeyRange,
     /// The revisions that the response covers.
@@ -41,7 +41,7 @@ pub struct Delivery {
 
 /// All pages of a list.
 #[derive(Clone, Debug)]
-pub struct List {
+pub struct PagedList {
     /// The listed key range.
     pub range: KeyRange,
     /// The revision of the first page, at which all later pages were also read.
@@ -52,7 +52,7 @@ pub struct List {
 
 /// The clients' observations of one lease, in true simulated time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Lease {
+pub struct ObservedLease {
     /// The time at which the last acknowledged grant or renewal was sent, plus the TTL.
     pub promised_until: Option<SimTime>,
     /// When a client first observed that the lease had ended.
@@ -82,11 +82,11 @@ pub struct Observations {
     /// The events of each acknowledged write, made from its request and its response.
     pub writes: Vec<Vec<Event>>,
     /// The responses that watchers received.
-    pub deliveries: Vec<Delivery>,
+    pub deliveries: Vec<WatchBatch>,
     /// The lists that were read to their ends.
-    pub lists: Vec<List>,
+    pub lists: Vec<PagedList>,
     /// The leases, by their ids.
-    pub leases: BTreeMap<i64, Lease>,
+    pub leases: BTreeMap<i64, ObservedLease>,
     /// The periods in which the lock was held, sorted by start time.
     pub holds: Vec<LockPeriod>,
     /// The violations that the clients detected during the run.
@@ -95,7 +95,7 @@ pub struct Observations {
 
 /// Whether the drift of every clock stayed within the allowed limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClockDrift {
+pub enum DriftBound {
     /// All clocks stayed within the limit.
     Bounded,
     /// Some clocks may have run too fast, so leases may expire early.
@@ -103,12 +103,12 @@ pub enum ClockDrift {
 }
 
 /// Checks the recorded watch responses and lists, and also leases and locks if drift was bounded.
-pub fn check(record: &Observations, clocks: ClockDrift) -> Vec<Violation> {
+pub fn check(record: &Observations, clocks: DriftBound) -> Vec<Violation> {
     let (true_history, mut all) = TrueHistory::of(record);
     all.extend(record.violations.iter().cloned());
     all.extend(record.deliveries.iter().filter_map(|it| delivery(&true_history, it)));
     all.extend(record.lists.iter().filter_map(|it| list(&true_history, it)));
-    if clocks == ClockDrift::Bounded {
+    if clocks == DriftBound::Bounded {
         all.extend(record.leases.iter().filter_map(|(id, it)| lease(*id, it)));
         all.extend(lock(record));
     }
@@ -121,8 +121,8 @@ pub fn check(record: &Observations, clocks: ClockDrift) -> Vec<Violation> {
     all
 }
 
-fn delivery(true_history: &TrueHistory<'_>, delivery: &Delivery) -> Option<Violation> {
-    let Delivery { range, revisions, events, prev_kv } = delivery;
+fn delivery(true_history: &TrueHistory<'_>, delivery: &WatchBatch) -> Option<Violation> {
+    let WatchBatch { range, revisions, events, prev_kv } = delivery;
     let within =
         true_history.events(revisions.clone()).filter(|event| range.contains(&event.kv.key));
     let wanted: Vec<_> = within.map(|event| (event.kind, &event.kv)).collect();
@@ -149,7 +149,7 @@ fn delivery(true_history: &TrueHistory<'_>, delivery: &Delivery) -> Option<Viola
 
 fn list(
     true_history: &TrueHistory<'_>,
-    List { range, revision, pages }: &List,
+    PagedList { range, revision, pages }: &PagedList,
 ) -> Option<Violation> {
     let wrong = |why| Some(Violation::new("list", format!("{range:?} at {revision}: {why}")));
     let listed: Vec<&KeyValue> = pages.iter().flat_map(|(_, page)| page).collect();
@@ -171,7 +171,7 @@ fn list(
     })
 }
 
-fn lease(id: i64, lease: &Lease) -> Option<Violation> {
+fn lease(id: i64, lease: &ObservedLease) -> Option<Violation> {
     let (until, gone_at) = (lease.promised_until?, lease.gone_at?);
     let evidence = format!("lease {id} was promised until {until}, and was gone at {gone_at}");
     (gone_at < until && !lease.is_revoked).then(|| Violation::new("lease", evidence))

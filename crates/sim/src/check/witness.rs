@@ -107,7 +107,7 @@ fn check_order(history: &History, judged: &BTreeSet<&Key>, found: &mut WitnessRe
             continue;
         };
         match place(line, operation, command) {
-            Some(place) => steps.push(Step { operation, place }),
+            Some(place) => steps.push(PositionedOp { operation, place }),
             None => found.loose += 1,
         }
     }
@@ -200,7 +200,7 @@ fn place<'a>(
 }
 
 /// An operation and its possible positions.
-struct Step<'a> {
+struct PositionedOp<'a> {
     operation: &'a Operation,
     place: PositionRange<'a>,
 }
@@ -235,7 +235,7 @@ fn higher<'a>(one: LowerBound<'a>, other: LowerBound<'a>) -> LowerBound<'a> {
 }
 
 /// Assigns each operation its earliest possible position, and reports operations that have none.
-fn sweep(steps: &[Step<'_>]) -> Vec<Violation> {
+fn sweep(steps: &[PositionedOp<'_>]) -> Vec<Violation> {
     let mut events = Vec::with_capacity(2 * steps.len());
     for (number, step) in steps.iter().enumerate() {
         events.push((step.operation.called.order, number, true));

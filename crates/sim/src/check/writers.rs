@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Command, History, Key, Operation, Outcome, Reply, Value};
 
 /// The writes in a history.
-pub(super) struct Writers<'a> {
+pub(super) struct WriteIndex<'a> {
     by_value: BTreeMap<(&'a Key, &'a Value), &'a Operation>,
     /// Writes of registers that certainly took effect, by key.
     acknowledged: BTreeMap<&'a Key, Vec<&'a Operation>>,
@@ -18,7 +18,7 @@ pub(super) struct Writers<'a> {
     lists: BTreeSet<&'a Key>,
 }
 
-impl<'a> Writers<'a> {
+impl<'a> WriteIndex<'a> {
     pub(super) fn new(history: &'a History) -> Self {
         let mut writers = Self {
             by_value: BTreeMap::new(),

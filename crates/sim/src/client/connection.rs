@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Clients, ReadLevel, within};
+use super::{ClientContext, ReadLevel, within};
 use crate::history::{ClientId, Command, Key, OperationId, Outcome, Reply, Value};
 use crate::resp::{Frame, Reader, encode_request};
 use crate::shards::database;
@@ -99,7 +99,7 @@ impl Connection {
     pub async fn ask(
         &mut self,
         env: &Env,
-        clients: &Clients,
+        clients: &ClientContext,
         operations: Vec<Vec<Command>>,
     ) -> (Vec<(OperationId, Outcome)>, Option<()>) {
         self.ask_in_bursts(env, clients, vec![(Duration::ZERO, operations)]).await
@@ -110,7 +110,7 @@ impl Connection {
     pub async fn ask_in_bursts(
         &mut self,
         env: &Env,
-        clients: &Clients,
+        clients: &ClientContext,
         bursts: Vec<(Duration, Vec<Vec<Command>>)>,
     ) -> (Vec<(OperationId, Outcome)>, Option<()>) {
         let mut outcomes = Vec::new();
@@ -149,7 +149,13 @@ impl Connection {
     }
 
     /// Encodes the requests for `commands` and records their calls in the history.
-    fn begin(&mut self, env: &Env, clients: &Clients, commands: Vec<Command>, into: &mut Vec<u8>) {
+    fn begin(
+        &mut self,
+        env: &Env,
+        clients: &ClientContext,
+        commands: Vec<Command>,
+        into: &mut Vec<u8>,
+    ) {
         let selects = commands.first().is_some_and(|first| self.select(first.key(), into));
         let added = if clients.moves { provoke_move(env, into) } else { 0 };
         let unrecorded = usize::from(selects) + added;
@@ -203,7 +209,7 @@ impl Connection {
     pub async fn watch_and_set(
         &mut self,
         env: &Env,
-        clients: &Clients,
+        clients: &ClientContext,
         watched: WatchedTxn,
     ) -> Option<Outcome> {
         let WatchedTxn { write, value, guard } = watched;
@@ -265,7 +271,7 @@ impl Connection {
     /// Reads replies until every pending operation has one. Safe to cancel and call again.
     async fn hear(
         &mut self,
-        clients: &Clients,
+        clients: &ClientContext,
         outcomes: &mut Vec<(OperationId, Outcome)>,
     ) -> io::Result<()> {
         while let Some(InFlight { ids, commands, unrecorded }) = self.under_way.front().cloned() {
@@ -377,7 +383,7 @@ pub(super) const NOT_APPLIED: &[&str] =
     &["TRYAGAIN", "CLUSTERDOWN", "LOADING", "MISCONF", "OVERLOADED", "EXECABORT"];
 
 /// Like [`outcome`], but also accepts the refusals that the command families of `clients` cause.
-fn outcome_for(clients: &Clients, commands: &[Command], frames: Vec<Frame>) -> Outcome {
+fn outcome_for(clients: &ClientContext, commands: &[Command], frames: Vec<Frame>) -> Outcome {
     match frames.last() {
         Some(Frame::Error(text)) if clients.families.cause_refusal(text) => {
             Outcome::NotApplied(text.as_str().into())

@@ -117,7 +117,7 @@ pub enum Request {
 
 /// The result of an operator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum RequestResult {
     /// The node was removed.
     Gone(HostId, RemovalReason),
     /// The node is not a member, but may still become one if it was about to join.
@@ -147,7 +147,7 @@ pub struct OperatorQueue {
     /// The members at the last check, and whether each was a voter.
     seen: Rc<RefCell<BTreeMap<String, bool>>>,
     orders: Rc<RefCell<VecDeque<Request>>>,
-    verdicts: Rc<RefCell<VecDeque<Verdict>>>,
+    verdicts: Rc<RefCell<VecDeque<RequestResult>>>,
     /// The last promotion or demotion of each member. `None` means that a request had an unknown
     /// outcome and may still take effect.
     votes: Rc<RefCell<BTreeMap<String, Option<RoleChange>>>>,
@@ -183,7 +183,7 @@ impl OperatorQueue {
     }
 
     /// Takes the next result.
-    pub fn verdict(&self) -> Option<Verdict> {
+    pub fn verdict(&self) -> Option<RequestResult> {
         self.verdicts.borrow_mut().pop_front()
     }
 
@@ -230,7 +230,7 @@ pub fn operator(operator_queue: OperatorQueue, env: Env) -> Task {
 }
 
 /// A node's reply to an operator request.
-enum AdminOutcome {
+enum AdminReply {
     Done,
     /// The members, and whether each is a voter.
     Members(BTreeMap<String, bool>),
@@ -243,12 +243,12 @@ async fn carry_out(
     request: &Request,
     env: &Env,
     operator_queue: &OperatorQueue,
-) -> Option<Verdict> {
+) -> Option<RequestResult> {
     let (host, name, leaving) = match request {
         Request::Transfer(to) => {
             let words: Vec<&str> = ["TRANSFER"].into_iter().chain(to.as_deref()).collect();
-            let done = matches!(ask_anyone(env, operator_queue, &words).await, AdminOutcome::Done);
-            return done.then_some(Verdict::HandedOver);
+            let done = matches!(ask_anyone(env, operator_queue, &words).await, AdminReply::Done);
+            return done.then_some(RequestResult::HandedOver);
         }
         Request::Reshape(order) => return reshape(env, operator_queue, *order).await,
         Request::Forget(name) => {
@@ -264,7 +264,7 @@ async fn carry_out(
         Request::Policy(voters) => {
             let voters = voters.to_string();
             let words = ["POLICY", "voters", &voters, "replace-after", "1s", "lead-in", "z0"];
-            while !matches!(ask_anyone(env, operator_queue, &words).await, AdminOutcome::Done) {
+            while !matches!(ask_anyone(env, operator_queue, &words).await, AdminReply::Done) {
                 env.clock.sleep(RETRY).await;
             }
             return None;
@@ -280,18 +280,18 @@ async fn carry_out(
     let (mut in_doubt, mut refused) = (false, 0);
     loop {
         match ask_anyone(env, operator_queue, &["LEAVE", name]).await {
-            AdminOutcome::Done => return Some(Verdict::Gone(host, leaving)),
-            AdminOutcome::Refused(text) if in_doubt && text.starts_with("no member") => {
-                return Some(Verdict::NoMember(host, leaving));
+            AdminReply::Done => return Some(RequestResult::Gone(host, leaving)),
+            AdminReply::Refused(text) if in_doubt && text.starts_with("no member") => {
+                return Some(RequestResult::NoMember(host, leaving));
             }
-            AdminOutcome::Refused(_) if !in_doubt => {
+            AdminReply::Refused(_) if !in_doubt => {
                 refused += 1;
                 if refused == ATTEMPTS_MAX {
-                    return Some(Verdict::Stays(host));
+                    return Some(RequestResult::Stays(host));
                 }
             }
-            AdminOutcome::Unknown => in_doubt = true,
-            AdminOutcome::Refused(_) | AdminOutcome::NotApplied | AdminOutcome::Members(_) => {}
+            AdminReply::Unknown => in_doubt = true,
+            AdminReply::Refused(_) | AdminReply::NotApplied | AdminReply::Members(_) => {}
         }
         env.clock.sleep(RETRY).await;
     }
@@ -303,7 +303,7 @@ async fn reshape(
     env: &Env,
     operator_queue: &OperatorQueue,
     order: LayoutChange,
-) -> Option<Verdict> {
+) -> Option<RequestResult> {
     let words = match order {
         LayoutChange::Grow(shards) => format!("GROW {shards} FORCE"),
         LayoutChange::SplitSlot(slot) => format!("SPLIT {slot}"),
@@ -316,9 +316,11 @@ async fn reshape(
     let is_initial = order == LayoutChange::Namespace;
     for _ in 0..if is_initial { INITIAL_ATTEMPTS_MAX } else { RESHAPINGS_MAX } {
         match ask_anyone(env, operator_queue, &Vec::from_iter(words.split(' '))).await {
-            AdminOutcome::Done | AdminOutcome::Members(_) => return Some(Verdict::Reshaped(order)),
-            AdminOutcome::Unknown => break,
-            AdminOutcome::Refused(_) | AdminOutcome::NotApplied => env.clock.sleep(RETRY).await,
+            AdminReply::Done | AdminReply::Members(_) => {
+                return Some(RequestResult::Reshaped(order));
+            }
+            AdminReply::Unknown => break,
+            AdminReply::Refused(_) | AdminReply::NotApplied => env.clock.sleep(RETRY).await,
         }
     }
     None
@@ -331,12 +333,12 @@ async fn succeed(
     operator_queue: &OperatorQueue,
     host: HostId,
     names: [&str; 3],
-) -> Verdict {
+) -> RequestResult {
     let [old, name, addr] = names;
     // Wait for joining nodes first. They know only the addresses that they started with, and those
     // nodes could otherwise all be removed.
     loop {
-        if let AdminOutcome::Members(members) = ask_anyone(env, operator_queue, &["STATUS"]).await
+        if let AdminReply::Members(members) = ask_anyone(env, operator_queue, &["STATUS"]).await
             && members.contains_key(old)
             && operator_queue.joining.borrow().iter().all(|name| members.contains_key(name))
         {
@@ -351,10 +353,10 @@ async fn succeed(
         // step.
         let words = if refused < ATTEMPTS_MAX { words } else { &["JOIN", name, addr] };
         match ask_anyone(env, operator_queue, words).await {
-            AdminOutcome::Done => break,
-            AdminOutcome::Refused(_) => refused += 1,
-            AdminOutcome::Unknown => in_doubt |= refused < ATTEMPTS_MAX,
-            AdminOutcome::NotApplied | AdminOutcome::Members(_) => {}
+            AdminReply::Done => break,
+            AdminReply::Refused(_) => refused += 1,
+            AdminReply::Unknown => in_doubt |= refused < ATTEMPTS_MAX,
+            AdminReply::NotApplied | AdminReply::Members(_) => {}
         }
         env.clock.sleep(RETRY).await;
     }
@@ -362,13 +364,13 @@ async fn succeed(
     let status = if in_doubt { "SETTLED" } else { "STATUS" };
     loop {
         let answer = ask_anyone(env, operator_queue, &[status]).await;
-        if let AdminOutcome::Members(members) = answer {
+        if let AdminReply::Members(members) = answer {
             let votes = members.get(name) == Some(&true);
             // At the maximum number of voters, a node added beside the old one remains a learner.
             let settled = votes || refused >= ATTEMPTS_MAX && members.contains_key(name);
             match (settled, members.contains_key(old)) {
-                (true, true) => return Verdict::Stays(host),
-                (true, false) => return Verdict::Succeeded(host),
+                (true, true) => return RequestResult::Stays(host),
+                (true, false) => return RequestResult::Succeeded(host),
                 (false, _) => {}
             }
         }
@@ -383,23 +385,23 @@ async fn set_vote(
     operator_queue: &OperatorQueue,
     name: &str,
     vote: RoleChange,
-) -> Option<Verdict> {
+) -> Option<RequestResult> {
     let word = if vote == RoleChange::Given { "PROMOTE" } else { "DEMOTE" };
     let mut refused = 0;
     while refused < ATTEMPTS_MAX {
         match ask_anyone(env, operator_queue, &[word, name]).await {
-            AdminOutcome::Done => {
+            AdminReply::Done => {
                 let mut votes = operator_queue.votes.borrow_mut();
                 let known = votes.entry(name.to_owned()).or_insert(Some(vote));
                 *known = known.map(|_| vote);
-                return Some(Verdict::Voted(vote));
+                return Some(RequestResult::Voted(vote));
             }
             // A node may still forward the request later.
-            AdminOutcome::Unknown => {
+            AdminReply::Unknown => {
                 operator_queue.votes.borrow_mut().insert(name.to_owned(), None);
             }
-            AdminOutcome::Refused(_) => refused += 1,
-            AdminOutcome::NotApplied | AdminOutcome::Members(_) => {}
+            AdminReply::Refused(_) => refused += 1,
+            AdminReply::NotApplied | AdminReply::Members(_) => {}
         }
         env.clock.sleep(RETRY).await;
     }
@@ -409,7 +411,7 @@ async fn set_vote(
 /// Waits until every member has its expected role, as far as the voter limit allows.
 async fn check_votes(env: &Env, operator_queue: &OperatorQueue) {
     while !operator_queue.electorate.borrow().is_empty() {
-        if let AdminOutcome::Members(members) = ask_anyone(env, operator_queue, &["STATUS"]).await {
+        if let AdminReply::Members(members) = ask_anyone(env, operator_queue, &["STATUS"]).await {
             let missing = votes::missing(&operator_queue.due(), &members);
             *operator_queue.seen.borrow_mut() = members;
             if missing.is_empty() {
@@ -426,28 +428,28 @@ async fn forget(env: &Env, operator_queue: &OperatorQueue, name: &str) {
     let mut absent = 0;
     while absent < ABSENT {
         absent = match ask_anyone(env, operator_queue, &["LEAVE", name]).await {
-            AdminOutcome::Refused(text) if text.starts_with("no member") => absent + 1,
-            AdminOutcome::Done => ABSENT,
-            AdminOutcome::Refused(_) | AdminOutcome::Unknown => 0,
+            AdminReply::Refused(text) if text.starts_with("no member") => absent + 1,
+            AdminReply::Done => ABSENT,
+            AdminReply::Refused(_) | AdminReply::Unknown => 0,
             // No node was reached.
-            AdminOutcome::NotApplied | AdminOutcome::Members(_) => absent,
+            AdminReply::NotApplied | AdminReply::Members(_) => absent,
         };
         env.clock.sleep(RETRY).await;
     }
 }
 
-async fn ask_anyone(env: &Env, operator_queue: &OperatorQueue, words: &[&str]) -> AdminOutcome {
+async fn ask_anyone(env: &Env, operator_queue: &OperatorQueue, words: &[&str]) -> AdminReply {
     let addr = {
         let nodes = operator_queue.nodes.borrow();
         let index = env.rng.below(nodes.len().max(1) as u64);
         nodes.get(usize::try_from(index).unwrap_or(0)).cloned()
     };
-    let Some(addr) = addr else { return AdminOutcome::NotApplied };
+    let Some(addr) = addr else { return AdminReply::NotApplied };
     let Some(Ok(stream)) = within(env, CONNECT_LIMIT, env.net.connect(&addr)).await else {
-        return AdminOutcome::NotApplied;
+        return AdminReply::NotApplied;
     };
     let answer = within(env, REPLY_LIMIT, ask(stream, words)).await;
-    answer.flatten().unwrap_or(AdminOutcome::Unknown)
+    answer.flatten().unwrap_or(AdminReply::Unknown)
 }
 
 /// Asks the node at the operator address `addr` once to transfer leadership, bypassing the
@@ -458,7 +460,7 @@ pub(crate) async fn request_transfer(env: Env, addr: String) {
     }
 }
 
-async fn ask(mut stream: Box<dyn Stream>, words: &[&str]) -> Option<AdminOutcome> {
+async fn ask(mut stream: Box<dyn Stream>, words: &[&str]) -> Option<AdminReply> {
     let mut bytes = Vec::new();
     encode_request(words, &mut bytes);
     stream.write_all(&bytes).await.ok()?;
@@ -467,14 +469,14 @@ async fn ask(mut stream: Box<dyn Stream>, words: &[&str]) -> Option<AdminOutcome
     loop {
         if let Some(frame) = reader.next_frame().ok()? {
             return match frame {
-                Frame::Simple(_) => Some(AdminOutcome::Done),
+                Frame::Simple(_) => Some(AdminReply::Done),
                 Frame::Array(rows) => {
-                    Some(AdminOutcome::Members(rows.into_iter().filter_map(row).collect()))
+                    Some(AdminReply::Members(rows.into_iter().filter_map(row).collect()))
                 }
                 Frame::Error(text) => Some(match text.split_once(' ') {
-                    Some(("REFUSED", why)) => AdminOutcome::Refused(why.to_owned()),
-                    Some(("TRYAGAIN", _)) => AdminOutcome::NotApplied,
-                    _ => AdminOutcome::Unknown,
+                    Some(("REFUSED", why)) => AdminReply::Refused(why.to_owned()),
+                    Some(("TRYAGAIN", _)) => AdminReply::NotApplied,
+                    _ => AdminReply::Unknown,
                 }),
                 _ => None,
             };

@@ -9,7 +9,7 @@ use quorate_env::Env;
 use quorate_env::tasks::Task;
 
 use super::connection::Connection;
-use super::{Clients, ReadLevel, swarm};
+use super::{ClientContext, ReadLevel, swarm};
 use crate::history::{Command, Key, Outcome};
 use crate::world::SimTime;
 
@@ -76,7 +76,7 @@ pub struct Progress {
 
 /// The probe's main task. It never returns, but updates `progress`.
 pub fn probe(
-    clients: Clients,
+    clients: ClientContext,
     probe_targets: ProbeTargets,
     env: Env,
     progress: Rc<Cell<Progress>>,
@@ -124,7 +124,7 @@ fn probe_key(what: &str) -> Key {
 }
 
 /// Asks one node after the other until some node accepts a write.
-async fn write_first(clients: &Clients, probe_targets: &ProbeTargets, env: &Env) {
+async fn write_first(clients: &ClientContext, probe_targets: &ProbeTargets, env: &Env) {
     for attempt in 0_usize.. {
         let addrs = probe_targets.addrs();
         let addr = addrs.get(attempt % addrs.len().max(1));
@@ -146,7 +146,7 @@ async fn write_first(clients: &Clients, probe_targets: &ProbeTargets, env: &Env)
 /// Sends commands from `make` to the node at `addr` until one succeeds or `there` returns false.
 /// Each attempt is recorded in the history.
 async fn ask(
-    clients: &Clients,
+    clients: &ClientContext,
     env: &Env,
     addr: &str,
     there: &dyn Fn() -> bool,

@@ -13,7 +13,7 @@ use quorate_env::Env;
 use quorate_env::tasks::Task;
 
 use super::connection::Connection;
-use super::{Clients, ReadLevel};
+use super::{ClientContext, ReadLevel};
 use crate::check::Violation;
 use crate::observe::RunObserver;
 use crate::resp::Frame;
@@ -23,7 +23,7 @@ use crate::resp::Frame;
 const LAST_ONE_IN: u64 = 4;
 
 struct Client {
-    clients: Clients,
+    clients: ClientContext,
     env: Env,
     watch: Rc<RunObserver>,
     /// Whether a change went unacknowledged, so that its outcome is unknown.
@@ -31,7 +31,7 @@ struct Client {
 }
 
 /// The main task of a client that changes users, functions and settings.
-pub fn administrator(clients: Clients, watch: Rc<RunObserver>, env: Env) -> Task {
+pub fn administrator(clients: ClientContext, watch: Rc<RunObserver>, env: Env) -> Task {
     let mut client = Client { clients, env, watch, is_in_doubt: false };
     Box::pin(async move {
         let mut number = 0;
@@ -51,7 +51,7 @@ pub fn administrator(clients: Clients, watch: Rc<RunObserver>, env: Env) -> Task
 }
 
 /// The main task of a client that publishes a message after a write, and subscribes to it.
-pub fn publisher(clients: Clients, watch: Rc<RunObserver>, env: Env) -> Task {
+pub fn publisher(clients: ClientContext, watch: Rc<RunObserver>, env: Env) -> Task {
     let client = Client { clients, env, watch, is_in_doubt: false };
     Box::pin(async move {
         let mut number = 0;

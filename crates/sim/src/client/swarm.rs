@@ -1,10 +1,10 @@
 //! Mixes a random subset of all command families into each run (Groce et al., *Swarm testing*,
 //! 2012).
 //!
-//! A family only generates requests, and declares their [effects](crate::ledger::Effect) on unique
-//! tokens. The [`Session`] sends and records the requests, and the
-//! [token checks](crate::check::tokens) judge all families alike. Requests that a family posts
-//! without waiting can share a pipeline with the requests of the next family.
+//! A family only generates requests, and declares their [effects](crate::ledger::ContainerOp) on
+//! unique tokens. The [`Session`] sends and records the requests, and the [token
+//! checks](crate::check::tokens) judge all families alike. Requests that a family posts without
+//! waiting can share a pipeline with the requests of the next family.
 //!
 //! To add a family, write a module with a `step` function, and add a row to `families!`.
 
@@ -35,18 +35,18 @@ use quorate_env::tasks::Task;
 
 pub(super) use self::last_reads::read_last;
 use self::session::Session;
-use super::Clients;
+use super::ClientContext;
 use crate::world::Random;
 
 macro_rules! families {
     ($($(#[doc = $doc:literal])+ $family:ident: $module:ident, $weight:literal;)+) => {
         /// A family of commands, or a behaviour of clients.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Family {
+        pub enum CommandFamily {
             $($(#[doc = $doc])+ $family,)+
         }
 
-        impl Family {
+        impl CommandFamily {
             /// All families.
             pub const ALL: &[Self] = &[$(Self::$family,)+];
 
@@ -111,24 +111,26 @@ families! {
 
 /// The families that a run uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Families(Vec<Family>);
+pub struct EnabledFamilies(Vec<CommandFamily>);
 
-impl Families {
+impl EnabledFamilies {
     /// Chooses the families of `seed`. Some seeds use nearly all families, and some only one.
     pub fn drawn(seed: u64) -> Self {
         let mut random = Random::new(seed, "families");
         let kept_in_ten = random.within(2..9);
-        Self(Family::ALL.iter().copied().filter(|_| random.below(10) < kept_in_ten).collect())
+        Self(
+            CommandFamily::ALL.iter().copied().filter(|_| random.below(10) < kept_in_ten).collect(),
+        )
     }
 
     /// All families.
     pub fn all() -> Self {
-        Self(Family::ALL.to_vec())
+        Self(CommandFamily::ALL.to_vec())
     }
 
     /// Parses `all`, `none`, or names that are separated by commas.
     pub fn parse(text: &str) -> Option<Self> {
-        let named = |name| Family::ALL.iter().copied().find(|family| family.name() == name);
+        let named = |name| CommandFamily::ALL.iter().copied().find(|family| family.name() == name);
         match text {
             "all" => Some(Self::all()),
             "none" => Some(Self::default()),
@@ -137,13 +139,18 @@ impl Families {
     }
 
     /// True if `family` is used.
-    pub fn contains(&self, family: Family) -> bool {
+    pub fn contains(&self, family: CommandFamily) -> bool {
         self.0.contains(&family)
     }
 
     /// The number of families that each store about a megabyte.
     pub fn heavy_count(&self) -> u64 {
-        let heavy = [Family::Large, Family::Staged, Family::Bulk, Family::Quotas];
+        let heavy = [
+            CommandFamily::Large,
+            CommandFamily::Staged,
+            CommandFamily::Bulk,
+            CommandFamily::Quotas,
+        ];
         heavy.into_iter().filter(|family| self.contains(*family)).count() as u64
     }
 
@@ -159,11 +166,11 @@ impl Families {
         let names = |cause: Cause| error.starts_with(&format!("OOM {} script: ", cause.text()));
         let is_disk_full = names(Cause::DiskFull) || names(Cause::FollowerDisksFull);
         (!self.is_empty() && (error.starts_with("BUSY ") || is_disk_full))
-            || (self.contains(Family::Eviction) && error.starts_with("OOM "))
+            || (self.contains(CommandFamily::Eviction) && error.starts_with("OOM "))
     }
 }
 
-impl fmt::Display for Families {
+impl fmt::Display for EnabledFamilies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names = Vec::from_iter(self.0.iter().map(|family| family.name())).join(",");
         f.write_str(if self.is_empty() { "none" } else { &names })
@@ -171,11 +178,11 @@ impl fmt::Display for Families {
 }
 
 /// The task of one client that uses the families of `clients`. It ends when the clients stop.
-pub fn session(clients: Clients, env: Env) -> Task {
+pub fn session(clients: ClientContext, env: Env) -> Task {
     Box::pin(async move {
-        let weighted = |family: &Family| std::iter::repeat_n(*family, family.weight());
+        let weighted = |family: &CommandFamily| std::iter::repeat_n(*family, family.weight());
         let choices = Vec::from_iter(clients.families.0.iter().flat_map(weighted));
-        let mixes = clients.families.contains(Family::Pipelines);
+        let mixes = clients.families.contains(CommandFamily::Pipelines);
         let mut session = Session::new(clients, env);
         while !choices.is_empty() && !session.is_stopping() {
             session.pick(&choices).step(&mut session).await;

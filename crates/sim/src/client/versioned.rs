@@ -26,7 +26,7 @@ use quorate_env::tasks::Task;
 
 use self::watching::Cursors;
 use crate::check::Violation;
-use crate::check::versioned::{List, Observations};
+use crate::check::versioned::{Observations, PagedList};
 use crate::world::TrueClock;
 
 /// The writers' keys are `a0` to `c3`.
@@ -171,7 +171,7 @@ impl Client {
     }
 
     /// Reads a list as Kubernetes does: at the revision of the first page, or at a given one.
-    async fn pages(&self, range: KeyRange) -> Option<List> {
+    async fn pages(&self, range: KeyRange) -> Option<PagedList> {
         let limit = 1 + self.below(4).cast_signed();
         let mut request = RangeRequest { limit, ..RangeRequest::new(range.clone()) };
         if self.below(3) == 0 {
@@ -195,7 +195,7 @@ impl Client {
             let next = page.kvs.last().map(|last| [&*last.key, b"\0"].concat());
             pages.push((page.count, page.kvs));
             let Some(next) = next.filter(|_| page.more) else {
-                return Some(List { range, revision: request.revision, pages });
+                return Some(PagedList { range, revision: request.revision, pages });
             };
             request.range.key = next.into();
             self.goes_on_after(0..120).await;

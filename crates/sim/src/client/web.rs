@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::connection::{CONNECT_LIMIT, REPLY_LIMIT};
 use super::workload::register;
-use super::{Clients, ReadLevel, within};
+use super::{ClientContext, ReadLevel, within};
 use crate::history::{Command, Condition, Key, OperationId, Outcome, RepeatedWrite, Reply, Value};
 use crate::http::{Reader, Request, Response};
 
@@ -119,7 +119,7 @@ fn outcome(command: &Command, response: &Response) -> Outcome {
 struct Session {
     number: u32,
     read_level: ReadLevel,
-    clients: Clients,
+    clients: ClientContext,
     env: Env,
     values: u64,
     /// The last revision seen for each key, which conditional writes use.
@@ -129,7 +129,7 @@ struct Session {
 }
 
 /// The main task of session `number`.
-pub fn session(clients: Clients, number: u32, read_level: ReadLevel, env: Env) -> Task {
+pub fn session(clients: ClientContext, number: u32, read_level: ReadLevel, env: Env) -> Task {
     let node = usize::try_from(env.rng.below(clients.addresses().len().max(1) as u64)).unwrap_or(0);
     let (seen, connection) = (BTreeMap::new(), None);
     let session = Session { number, read_level, clients, env, values: 0, seen, node, connection };

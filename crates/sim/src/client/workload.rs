@@ -15,7 +15,7 @@ use quorate_env::tasks::Task;
 use quorate_env::{Env, Mono};
 
 use super::connection::{Connection, WatchedTxn};
-use super::{Clients, ReadLevel};
+use super::{ClientContext, ReadLevel};
 use crate::check::model::EXPIRES;
 use crate::check::witness;
 use crate::history::{Command, Key, OperationId, Outcome, Reply, Value};
@@ -49,7 +49,7 @@ const ELSEWHERE_ONE_IN: u64 = 6;
 
 /// Picks one of the registers that both Redis and HTTP sessions use. In a sharded cluster, these
 /// registers are in one slot of the first shard and one slot of the last shard.
-pub(super) fn register(clients: &Clients, env: &Env) -> Key {
+pub(super) fn register(clients: &ClientContext, env: &Env) -> Key {
     let tag = match clients.has_shards() && env.rng.below(2) == 0 {
         true => clients.tags.last(),
         false => clients.tags.first(),
@@ -74,7 +74,7 @@ pub fn busy_slots() -> Vec<u16> {
 struct Session {
     number: u32,
     read_level: ReadLevel,
-    clients: Clients,
+    clients: ClientContext,
     env: Env,
     since: Mono,
     values: u64,
@@ -83,7 +83,7 @@ struct Session {
 }
 
 /// The main task of session `number`.
-pub fn session(clients: Clients, number: u32, read_level: ReadLevel, env: Env) -> Task {
+pub fn session(clients: ClientContext, number: u32, read_level: ReadLevel, env: Env) -> Task {
     let since = env.clock.now();
     let session =
         Session { number, read_level, clients, env, since, values: 0, seen: BTreeMap::new() };

@@ -18,9 +18,9 @@ pub const CORRUPTED_KEY: &str = "precious";
 
 /// The number of the node whose reads are currently corrupted, or 0 for none.
 #[derive(Clone, Debug, Default)]
-pub struct CorruptNode(Arc<AtomicU64>);
+pub struct CorruptionSwitch(Arc<AtomicU64>);
 
-impl CorruptNode {
+impl CorruptionSwitch {
     /// Corrupts the reads of the node `number`.
     pub fn begin(&self, number: u64) {
         self.0.store(number, Ordering::Relaxed);
@@ -36,7 +36,7 @@ impl CorruptNode {
 pub struct CorruptingFactory {
     inner: Arc<dyn EngineFactory>,
     number: u64,
-    victim: CorruptNode,
+    victim: CorruptionSwitch,
 }
 
 impl fmt::Debug for CorruptingFactory {
@@ -47,7 +47,7 @@ impl fmt::Debug for CorruptingFactory {
 
 impl CorruptingFactory {
     /// Wraps the factory of the node `number`.
-    pub fn new(inner: &Arc<dyn EngineFactory>, number: u64, victim: &CorruptNode) -> Self {
+    pub fn new(inner: &Arc<dyn EngineFactory>, number: u64, victim: &CorruptionSwitch) -> Self {
         Self { inner: Arc::clone(inner), number, victim: victim.clone() }
     }
 
@@ -86,7 +86,7 @@ impl EngineFactory for CorruptingFactory {
 struct CorruptingReader<T> {
     inner: T,
     number: u64,
-    victim: CorruptNode,
+    victim: CorruptionSwitch,
 }
 
 impl<T> CorruptingReader<T> {

@@ -13,7 +13,7 @@ use quorate_engine::{
     MemoryEngine, OldRecord, Prefetch, Reader, View, Work, WorkKind,
 };
 
-use super::state::State;
+use super::state::StateFiles;
 
 /// The number of applied entries after which the engine starts a flush.
 const FLUSH_BATCHES: u64 = 40;
@@ -21,12 +21,12 @@ const FLUSH_BATCHES: u64 = 40;
 const BEHIND_MAX: u64 = 4 * FLUSH_BATCHES;
 
 /// The result of a flush: the index of the last flushed entry, and the new state files.
-type FlushResult = Arc<Mutex<Option<(u64, Result<State, EngineError>)>>>;
+type FlushResult = Arc<Mutex<Option<(u64, Result<StateFiles, EngineError>)>>>;
 
 #[expect(clippy::struct_excessive_bools, reason = "a stand-in, not a design")]
 pub(super) struct SimDiskEngine {
     resident: MemoryLayer,
-    state: State,
+    state: StateFiles,
     sealed: bool,
     durable: u64,
     epoch: u64,
@@ -77,15 +77,15 @@ impl Reader for MemoryLayer {
 }
 
 impl SimDiskEngine {
-    pub(super) fn fresh(state: State) -> Self {
+    pub(super) fn fresh(state: StateFiles) -> Self {
         Self::new(state, MemoryEngine::new(), false)
     }
 
-    pub(super) fn sealed(state: State, content: MemoryEngine) -> Self {
+    pub(super) fn sealed(state: StateFiles, content: MemoryEngine) -> Self {
         Self::new(state, content, true)
     }
 
-    fn new(state: State, content: MemoryEngine, sealed: bool) -> Self {
+    fn new(state: StateFiles, content: MemoryEngine, sealed: bool) -> Self {
         let durable = content.applied();
         Self {
             resident: MemoryLayer {

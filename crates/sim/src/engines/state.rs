@@ -60,7 +60,7 @@ type SharedFile = Arc<Mutex<Box<dyn DiskFile>>>;
 
 /// The files of one state.
 #[derive(Clone)]
-pub(super) struct State {
+pub(super) struct StateFiles {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     number: u64,
@@ -69,7 +69,7 @@ pub(super) struct State {
     pub(super) note: Vec<u8>,
 }
 
-impl State {
+impl StateFiles {
     pub(super) fn new(disk: &Arc<dyn Disk>, dir: &Path, number: u64) -> Self {
         Self { disk: Arc::clone(disk), dir: dir.to_owned(), number, open: None, note: Vec::new() }
     }

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::kind::{FaultCounts, FaultKind};
 use super::plan::Step;
-use crate::client::operator::{LayoutChange, RemovalReason, RoleChange, Verdict};
+use crate::client::operator::{LayoutChange, RemovalReason, RequestResult, RoleChange};
 use crate::world::disk::TriggerCounts;
 use crate::world::{HostId, World};
 
 /// Tracks which faults have had an effect.
 #[derive(Debug, Default)]
-pub struct Effects {
+pub struct EffectTracker {
     /// How often each kind of fault had an effect.
     pub fault_counts: FaultCounts,
     /// The plan indexes of the faults that were already counted.
@@ -21,7 +21,7 @@ pub struct Effects {
     armed: BTreeMap<HostId, FaultKind>,
 }
 
-impl Effects {
+impl EffectTracker {
     /// Records that `step` had an effect, and counts its fault at most once.
     pub fn acted(&mut self, step: &Step) {
         if step.is_the_point() && self.counted.insert(step.fault) {
@@ -40,22 +40,22 @@ impl Effects {
     }
 
     /// Counts an operator request that has completed.
-    pub fn decided(&mut self, verdict: &Verdict) {
+    pub fn decided(&mut self, verdict: &RequestResult) {
         self.fault_counts.add(match verdict {
-            Verdict::Gone(_, RemovalReason::ForGood)
-            | Verdict::NoMember(_, RemovalReason::ForGood) => FaultKind::RemoveNode,
-            Verdict::Gone(_, RemovalReason::Replaced)
-            | Verdict::NoMember(_, RemovalReason::Replaced) => FaultKind::ReplaceNode,
-            Verdict::Succeeded(_) => FaultKind::SucceedNode,
-            Verdict::Voted(RoleChange::Given) => FaultKind::PromoteNode,
-            Verdict::Voted(RoleChange::Taken) => FaultKind::DemoteNode,
-            Verdict::HandedOver => FaultKind::Transfer,
-            Verdict::Reshaped(LayoutChange::Grow(_)) => FaultKind::Grow,
-            Verdict::Reshaped(LayoutChange::SplitSlot(_)) => FaultKind::SplitSlot,
-            Verdict::Reshaped(LayoutChange::Cancel) => FaultKind::CancelSplit,
-            Verdict::Reshaped(LayoutChange::Balance) => FaultKind::Balance,
-            Verdict::Reshaped(LayoutChange::Namespace | LayoutChange::Quota)
-            | Verdict::Stays(_) => return,
+            RequestResult::Gone(_, RemovalReason::ForGood)
+            | RequestResult::NoMember(_, RemovalReason::ForGood) => FaultKind::RemoveNode,
+            RequestResult::Gone(_, RemovalReason::Replaced)
+            | RequestResult::NoMember(_, RemovalReason::Replaced) => FaultKind::ReplaceNode,
+            RequestResult::Succeeded(_) => FaultKind::SucceedNode,
+            RequestResult::Voted(RoleChange::Given) => FaultKind::PromoteNode,
+            RequestResult::Voted(RoleChange::Taken) => FaultKind::DemoteNode,
+            RequestResult::HandedOver => FaultKind::Transfer,
+            RequestResult::Reshaped(LayoutChange::Grow(_)) => FaultKind::Grow,
+            RequestResult::Reshaped(LayoutChange::SplitSlot(_)) => FaultKind::SplitSlot,
+            RequestResult::Reshaped(LayoutChange::Cancel) => FaultKind::CancelSplit,
+            RequestResult::Reshaped(LayoutChange::Balance) => FaultKind::Balance,
+            RequestResult::Reshaped(LayoutChange::Namespace | LayoutChange::Quota)
+            | RequestResult::Stays(_) => return,
         });
     }
 

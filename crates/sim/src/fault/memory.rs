@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_api::buffers::{Charge, Pool};
 
-use crate::engines::CorruptNode;
+use crate::engines::CorruptionSwitch;
 use crate::world::HostId;
 
 /// The memory faults of one run.
@@ -16,7 +16,7 @@ pub(crate) struct MemoryFaults {
     pools: RefCell<BTreeMap<HostId, Pool>>,
     charges: RefCell<BTreeMap<HostId, Vec<Charge>>>,
     /// Selects the host whose engines return a wrong value.
-    pub(crate) corrupted: CorruptNode,
+    pub(crate) corrupted: CorruptionSwitch,
     was_corrupted: Cell<bool>,
 }
 

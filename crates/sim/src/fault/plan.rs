@@ -640,7 +640,7 @@ const DRIFT_BEYOND: u64 = 400_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::swarm::Families;
+    use crate::client::swarm::EnabledFamilies;
 
     #[test]
     fn plan_is_deterministic_and_ends_on_time() {
@@ -678,7 +678,8 @@ mod tests {
         let host_set =
             HostSet { shards: 2, growth: GrowthMode::Drawn, ..HostSet::new(5, 2, 4, false) };
         let drawn = |seed| {
-            let profile = Profile::all().with_shards().with_growth().with_swarm(&Families::all());
+            let profile =
+                Profile::all().with_shards().with_growth().with_swarm(&EnabledFamilies::all());
             let plan = Plan::draw(&mut Random::new(seed, "plan"), &profile, &host_set);
             plan.faults.into_iter().map(|fault| fault.kind)
         };

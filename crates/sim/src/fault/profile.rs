@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::kind::FaultKind;
-use crate::client::swarm::{Families, Family};
+use crate::client::swarm::{CommandFamily, EnabledFamilies};
 use crate::world::Random;
 
 /// The faults that a run may have.
@@ -300,17 +300,17 @@ impl Profile {
     /// Adds the faults that need the large commands and long jobs of `families`, unless the profile
     /// has no faults. No seed excludes the faults at a leader state.
     #[must_use]
-    pub fn with_swarm(mut self, families: &Families) -> Self {
+    pub fn with_swarm(mut self, families: &EnabledFamilies) -> Self {
         let weight = self.kinds.len().div_ceil(10);
         self.kinds.extend(std::iter::repeat_n(FaultKind::AtLeaderState, weight));
         self.kinds.extend(std::iter::repeat_n(FaultKind::AtSnapshot, weight / 2));
         for kind in [FaultKind::ExhaustFiles, FaultKind::FillBuffers] {
             self.kinds.extend(std::iter::repeat_n(kind, weight / 2));
         }
-        if families.contains(Family::Divergence) {
+        if families.contains(CommandFamily::Divergence) {
             self.kinds.extend(std::iter::repeat_n(FaultKind::CorruptMemory, weight / 2));
         }
-        if families.contains(Family::Deadlines) {
+        if families.contains(CommandFamily::Deadlines) {
             self.kinds.extend(std::iter::repeat_n(FaultKind::ClockJumpAll, weight / 2));
         }
         self

@@ -14,27 +14,27 @@ use quorate_node::{Config, Node, StartError};
 
 use crate::check::whole;
 use crate::cluster::NodeSpec;
-use crate::observe::{MemberObserver, Members, RunObserver};
+use crate::observe::{MemberObserver, ProcessMembers, RunObserver};
 use crate::world::HostId;
 use crate::world::net::LabelledNet;
 
 thread_local! {
     /// The running processes by number. A node's configuration must be `Send` and the checks are
     /// not, so the configuration holds only the number.
-    static PROCESSES: RefCell<BTreeMap<u64, Weak<Process>>> = RefCell::default();
+    static PROCESSES: RefCell<BTreeMap<u64, Weak<ProcessObserver>>> = RefCell::default();
     static LAST_NUMBER: Cell<u64> = const { Cell::new(0) };
 }
 
 /// The observation state of one node process, which is dropped when the process ends.
-pub(super) struct Process {
+pub(super) struct ProcessObserver {
     number: u64,
     host: HostId,
     first_shards: u16,
     watch: Rc<RunObserver>,
-    pub(super) members: Rc<Members>,
+    pub(super) members: Rc<ProcessMembers>,
 }
 
-impl Process {
+impl ProcessObserver {
     /// Registers a process, so that the shard members started with `config` are observed.
     pub(super) fn begin(spec: &NodeSpec, config: &mut Config) -> Rc<Self> {
         let number = LAST_NUMBER.replace(LAST_NUMBER.get() + 1);
@@ -47,7 +47,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for ProcessObserver {
     fn drop(&mut self) {
         PROCESSES.with_borrow_mut(|all| all.remove(&self.number));
     }
@@ -55,7 +55,7 @@ impl Drop for Process {
 
 /// Unregisters a member when its tasks are dropped. Otherwise the checks would keep its node alive,
 /// and with it the node's lock.
-struct MemberGuard(ShardId, Weak<Members>);
+struct MemberGuard(ShardId, Weak<ProcessMembers>);
 
 impl Drop for MemberGuard {
     fn drop(&mut self) {
@@ -75,7 +75,7 @@ impl ShardStarter for Starter {
         let shard = ShardId(config.sharding.shard());
         let env = Env { net: Arc::new(LabelledNet(Arc::clone(&env.net), shard.0)), ..env.clone() };
         Box::pin(async move {
-            let Process { host, first_shards, watch, .. } = &*process;
+            let ProcessObserver { host, first_shards, watch, .. } = &*process;
             let seat = Rc::new(MemberObserver::of_group(*host, shard, *first_shards, watch));
             let observer = Rc::<MemberObserver>::clone(&seat);
             let started = Node::start_async_observed(&env, config, Some(observer)).await;

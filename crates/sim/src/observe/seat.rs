@@ -12,14 +12,14 @@ use quorate_api::shards::ShardId;
 use quorate_consensus::observer::{self, AppendedEntry, GroupObserver};
 use quorate_consensus::{Index, MembershipConfig, NodeId, Term};
 use quorate_keyspace::snapshot::export;
-use quorate_keyspace::{Keyspace, WorkDone};
-use quorate_node::observer::{Activity, AppliedEntryId, Catalog, SimulationObserver};
+use quorate_keyspace::{Keyspace, WorkUnits};
+use quorate_node::observer::{AppliedEntryId, Catalog, RoleState, SimulationObserver};
 use quorate_node::shards::ShardSplitPhase;
 
 use super::standing::ShardMetadata;
-use super::{Checks, HashFrequency, RunObserver};
-use crate::check::following::CopiedConfig;
-use crate::check::machine::State;
+use super::{GroupChecks, HashFrequency, RunObserver};
+use crate::check::following::RootConfig;
+use crate::check::machine::StateDigest;
 use crate::check::violation::Violation;
 use crate::check::{ownership, splits};
 use crate::coverage::RoleChange;
@@ -47,7 +47,7 @@ pub struct MemberObserver {
     /// Whether this shard member started without a node ID and has not received one yet.
     pub(crate) lacks_number: Cell<bool>,
     /// What the member was doing after its last event loop iteration.
-    activity: Cell<Activity>,
+    activity: Cell<RoleState>,
     standing: RefCell<ShardMetadata>,
     /// The previous shard metadata, if the next reported state may have changed it.
     before: RefCell<Option<ShardMetadata>>,
@@ -95,18 +95,18 @@ impl MemberObserver {
     }
 
     /// Runs a check of this member's group.
-    fn check(&self, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
+    fn check(&self, check: impl FnOnce(&mut GroupChecks) -> Option<Violation>) {
         self.check_in(self.own(), check);
     }
 
     /// Runs a check of the group that this member's state belongs to.
-    fn check_state(&self, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
+    fn check_state(&self, check: impl FnOnce(&mut GroupChecks) -> Option<Violation>) {
         if let Some(group) = self.standing.borrow().group {
             self.check_in(group, check);
         }
     }
 
-    fn check_in(&self, group: ShardId, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
+    fn check_in(&self, group: ShardId, check: impl FnOnce(&mut GroupChecks) -> Option<Violation>) {
         let groups = &mut *self.watch.groups.borrow_mut();
         let checks = groups.entry(group).or_default();
         // After this fault, the final reads check instead that all nodes agree again.
@@ -127,7 +127,7 @@ impl MemberObserver {
             if state.applied() <= checks.newest {
                 return None;
             }
-            (checks.newest, checks.copied) = (state.applied(), Some(CopiedConfig::of(state)));
+            (checks.newest, checks.copied) = (state.applied(), Some(RootConfig::of(state)));
             let had_foreign = std::mem::replace(&mut checks.has_foreign, state.has_foreign());
             let looks = looks_at_keys || (had_foreign && !checks.has_foreign);
             let serves = *stage != Some(ShardSplitPhase::Forked { at: Index(state.applied()) });
@@ -156,7 +156,7 @@ impl MemberObserver {
     }
 
     /// Counts `change` if `state` is a leader state.
-    fn count_role_change(&self, state: Activity, change: RoleChange) {
+    fn count_role_change(&self, state: RoleState, change: RoleChange) {
         if RoleChange::LEADER_STATES.contains(&state) {
             *self.watch.role_changes.borrow_mut().entry(change.branch(state)).or_default() += 1;
         }
@@ -211,7 +211,7 @@ impl SimulationObserver for MemberObserver {
         self.check_state(|checks| {
             // The ID of an abandoned child shard is reused for the next child, so reset its checks.
             if checks.made_by.is_some() && split > checks.made_by {
-                *checks = Checks::default();
+                *checks = GroupChecks::default();
             }
             checks.made_by = checks.made_by.max(split);
             None
@@ -219,7 +219,7 @@ impl SimulationObserver for MemberObserver {
     }
 
     fn stood(&self, node: NodeId, state: &Keyspace) {
-        let held = State { digest: state.digest(), content: content(state) };
+        let held = StateDigest { digest: state.digest(), content: content(state) };
         let (index, is_own) = (Index(state.applied()), self.has_own_state());
         self.watch.installs.borrow_mut().push(self.host);
         self.before.take();
@@ -239,7 +239,7 @@ impl SimulationObserver for MemberObserver {
     }
 
     fn forks(&self, node: NodeId, parent: ShardId, state: &Keyspace) {
-        let held = State { digest: state.digest(), content: content(state) };
+        let held = StateDigest { digest: state.digest(), content: content(state) };
         let (index, stage) = (state.applied(), self.standing.borrow().stage);
         self.check_in(parent, |checks| checks.machines.compare(node, Index(index), held));
         self.check(|_| splits::fork(stage, index));
@@ -250,20 +250,20 @@ impl SimulationObserver for MemberObserver {
         self.watch.leased.set(self.watch.leased.get() + 1);
     }
 
-    fn is_doing(&self, _: NodeId, activity: Activity) {
+    fn is_doing(&self, _: NodeId, activity: RoleState) {
         let before = self.activity.replace(activity);
         match activity {
             _ if activity == before => {}
-            Activity::Leaderless => self.count_role_change(before, RoleChange::LosesLeader),
-            Activity::Following => self.count_role_change(before, RoleChange::Follows),
-            Activity::Idle => {}
-            Activity::Replicating => self.note(TriggerPoint::Replicates),
-            Activity::Trial => self.note(TriggerPoint::RunsTrial),
-            Activity::Draft => self.note(TriggerPoint::HoldsDraft),
+            RoleState::Leaderless => self.count_role_change(before, RoleChange::LosesLeader),
+            RoleState::Following => self.count_role_change(before, RoleChange::Follows),
+            RoleState::Idle => {}
+            RoleState::Replicating => self.note(TriggerPoint::Replicates),
+            RoleState::Trial => self.note(TriggerPoint::RunsTrial),
+            RoleState::Draft => self.note(TriggerPoint::HoldsDraft),
         }
     }
 
-    fn turned(&self, node: NodeId, spent: WorkDone) {
+    fn turned(&self, node: NodeId, spent: WorkUnits) {
         self.watch.most_excess.update(|most| most.max(spent.excess));
         if let Some(violation) = crate::check::turns::check(node, spent) {
             self.check(|_| Some(violation));
@@ -283,7 +283,7 @@ impl SimulationObserver for MemberObserver {
             HashFrequency::Always => true,
         };
         let content = if looks { content(state) } else { None };
-        let held = State { digest: state.digest(), content };
+        let held = StateDigest { digest: state.digest(), content };
         self.check_state(|checks| {
             if !is_own {
                 return checks.machines.inherited(node, index, term, held);

@@ -9,7 +9,7 @@ use super::{LOOK, Run};
 use crate::check::following;
 use crate::client::operator::Request;
 use crate::growth::{self, GrowthMode, NextAction};
-use crate::setup::Setup;
+use crate::setup::RunSettings;
 
 /// Several times what the probe takes to connect and to read a key through a link.
 const PER_KEY: Duration = Duration::from_millis(30);
@@ -52,7 +52,7 @@ impl Run<'_> {
 
     /// Checks that the shards converge to the root group's configuration, and that splits and moves
     /// finish without leftovers.
-    pub(super) fn prove_rest_of_shards(&mut self, setup: &Setup) {
+    pub(super) fn prove_rest_of_shards(&mut self, setup: &RunSettings) {
         let more =
             if setup.growth == GrowthMode::None { Duration::ZERO } else { growth::ENDS_WITHIN };
         let (watch, until) = (self.cluster.watch(), self.world.now() + following::WITHIN + more);

@@ -20,14 +20,14 @@ use quorate_env::{Clock, Mono};
 use self::state::{HostClock, TimerKey};
 use super::host::{HostId, Incarnation, Pause};
 use super::lock::lock;
-use super::shared::Shared;
+use super::shared::WorldState;
 use super::time::nanos;
 
 /// The start time of the simulation, in Unix milliseconds.
 pub const EPOCH_MS: u64 = 1_790_000_000_000;
 
 /// Injection of clock faults.
-impl Shared {
+impl WorldState {
     fn change_clock(&self, host: HostId, change: impl FnOnce(&mut HostClock)) {
         lock(&self.clocks).change(host, self.now(), &mut lock(&self.timeline), change);
     }
@@ -36,7 +36,7 @@ impl Shared {
         self.change_clock(host, |clock| clock.rates.begin(ppm.clamp(-1_000_000, 1_000_000)));
     }
 
-    /// Ends the effect of one [`Shared::bend_clock`]. Once no drift remains, the wall clock is
+    /// Ends the effect of one [`WorldState::bend_clock`]. Once no drift remains, the wall clock is
     /// corrected.
     pub(crate) fn unbend_clock(&self, host: HostId, ppm: i64) {
         let now = self.now();
@@ -73,7 +73,7 @@ impl Shared {
         });
     }
 
-    /// Ends the effect of one [`Shared::jump_wall`].
+    /// Ends the effect of one [`WorldState::jump_wall`].
     pub(crate) fn unjump_wall(&self, host: HostId, ms: i64) {
         let now = self.now();
         self.change_clock(host, |clock| {
@@ -103,7 +103,7 @@ impl Shared {
 
 /// The clock of a host, as a process sees it.
 pub(crate) struct SimClock {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
 }
 
@@ -132,7 +132,7 @@ impl Clock for SimClock {
 }
 
 struct SimSleep {
-    shared: Arc<Shared>,
+    shared: Arc<WorldState>,
     life: Arc<Incarnation>,
     at: u64,
     key: Option<TimerKey>,

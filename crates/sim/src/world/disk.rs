@@ -30,9 +30,9 @@ pub use self::device::{Failure, TriggerCounts};
 use self::file::SimFile;
 use super::host::{HostId, Incarnation};
 use super::lock::lock;
-use super::shared::Shared;
+use super::shared::WorldState;
 
-impl Shared {
+impl WorldState {
     /// Applies a power failure to the disk of `host`, which discards some of the unsynced data.
     pub(crate) fn power_failed(&self, host: HostId) {
         let mut disks = lock(&self.disks);
@@ -74,7 +74,7 @@ impl Shared {
 
 /// The disk of a host, as a process sees it.
 pub(crate) struct SimDisk {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
 }
 
@@ -161,7 +161,7 @@ impl Disk for SimDisk {
 }
 
 struct SimLock {
-    shared: Arc<Shared>,
+    shared: Arc<WorldState>,
     life: Arc<Incarnation>,
     path: PathBuf,
 }

@@ -12,11 +12,11 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 use super::host::HostId;
 use super::lock::lock;
-use super::shared::Shared;
+use super::shared::WorldState;
 use super::trace::TraceMode;
 
-struct Logs {
-    shared: Arc<Shared>,
+struct LogCapture {
+    shared: Arc<WorldState>,
     recording: TraceMode,
     /// The fields of each span, such as its shard.
     spans: Mutex<Vec<String>>,
@@ -26,14 +26,19 @@ struct Logs {
 /// Installs a log subscriber for this thread, even if the trace is not recorded. Without one, the
 /// first message at a call site could disable that call site for all threads, and its messages
 /// would be missing from another simulation's trace.
-pub(crate) fn capture(shared: &Arc<Shared>) -> DefaultGuard {
+pub(crate) fn capture(shared: &Arc<WorldState>) -> DefaultGuard {
     let recording = lock(&shared.trace).recording();
     let (spans, entered) = Default::default();
-    tracing::subscriber::set_default(Logs { shared: Arc::clone(shared), recording, spans, entered })
+    tracing::subscriber::set_default(LogCapture {
+        shared: Arc::clone(shared),
+        recording,
+        spans,
+        entered,
+    })
 }
 
 /// Collects selected log messages while logs are captured.
-pub struct Listener(Arc<Shared>);
+pub struct Listener(Arc<WorldState>);
 
 impl fmt::Debug for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -42,7 +47,7 @@ impl fmt::Debug for Listener {
 }
 
 impl Listener {
-    pub(crate) fn new(shared: &Arc<Shared>, awaited: Vec<&'static str>) -> Self {
+    pub(crate) fn new(shared: &Arc<WorldState>, awaited: Vec<&'static str>) -> Self {
         *lock(&shared.awaited) = awaited;
         Self(Arc::clone(shared))
     }
@@ -76,7 +81,7 @@ impl Visit for Line {
     }
 }
 
-impl Subscriber for Logs {
+impl Subscriber for LogCapture {
     fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
         Interest::sometimes()
     }

@@ -43,10 +43,10 @@ use self::turn::DeferredActions;
 use self::wire::NetState;
 use super::host::{HostId, Incarnation, KillMode};
 use super::lock::lock;
-use super::shared::Shared;
+use super::shared::WorldState;
 use super::timeline::Event;
 
-impl Shared {
+impl WorldState {
     /// Runs `work` with the network locked, and then performs the resulting actions without the
     /// lock.
     fn turn<T>(&self, work: impl FnOnce(&mut NetState, &mut DeferredActions) -> T) -> T {
@@ -89,7 +89,7 @@ impl Shared {
 
 /// The network, as a process sees it.
 pub(crate) struct SimNet {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
 }
 

@@ -24,7 +24,7 @@ use super::timeline::{Event, EventKey, Timeline};
 use super::trace::{Trace, TraceMode};
 
 /// The simulation state that the executor shares with the processes' environments.
-pub(crate) struct Shared {
+pub(crate) struct WorldState {
     pub(crate) seed: u64,
     now: AtomicU64,
     pub(crate) wire: Mutex<NetState>,
@@ -49,7 +49,7 @@ pub(crate) struct Shared {
     pub(crate) ready: Arc<Mutex<ReadyQueues>>,
 }
 
-impl Shared {
+impl WorldState {
     pub(crate) fn new(seed: u64, recording: TraceMode) -> Self {
         Self {
             seed,
@@ -95,7 +95,7 @@ impl Shared {
         }
     }
 
-    /// As [`Shared::event`], for details that are left out of a short trace.
+    /// As [`WorldState::event`], for details that are left out of a short trace.
     pub(crate) fn detail(&self, host: Option<HostId>, what: fmt::Arguments<'_>) {
         lock(&self.trace).detail(self.now(), host, what);
     }

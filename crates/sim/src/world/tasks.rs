@@ -14,7 +14,7 @@ use quorate_env::{Lane, Tasks};
 use super::host::Incarnation;
 use super::lane_queue::LaneQueue;
 use super::lock::lock;
-use super::shared::Shared;
+use super::shared::WorldState;
 use super::timeline::Event;
 
 thread_local! {
@@ -29,13 +29,13 @@ pub(crate) const HANGS: u32 = u32::MAX;
 
 /// A new task that the executor does not have yet.
 pub(crate) struct SpawnedTask {
-    pub(crate) world: Arc<Shared>,
+    pub(crate) world: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
     pub(crate) task: Task,
 }
 
 /// The tasks that were started on this thread for `world`.
-pub(crate) fn take_spawned(world: &Arc<Shared>) -> Vec<SpawnedTask> {
+pub(crate) fn take_spawned(world: &Arc<WorldState>) -> Vec<SpawnedTask> {
     SPAWNED.with_borrow_mut(|spawned| {
         if spawned.is_empty() {
             return Vec::new();
@@ -46,7 +46,7 @@ pub(crate) fn take_spawned(world: &Arc<Shared>) -> Vec<SpawnedTask> {
 
 /// Spawns the tasks and worker threads of one process.
 pub(crate) struct SimTasks {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
 }
 
@@ -71,7 +71,7 @@ impl Tasks for SimTasks {
 }
 
 struct SimLane {
-    shared: Arc<Shared>,
+    shared: Arc<WorldState>,
     queue: Arc<LaneQueue>,
 }
 
@@ -103,7 +103,7 @@ impl Lane for SimLane {
     }
 }
 
-impl Shared {
+impl WorldState {
     /// Schedules the next job of `lane`. The job's duration elapses *before* it runs
     /// instantaneously, so its effect becomes visible at the end of that time, like that of a
     /// system call.

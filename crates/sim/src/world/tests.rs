@@ -9,7 +9,7 @@ use quorate_env::tasks::yield_now;
 
 use super::*;
 
-type Journal = Rc<RefCell<Vec<String>>>;
+type EventLog = Rc<RefCell<Vec<String>>>;
 
 fn world(seed: u64) -> (World, HostId) {
     let mut world = World::new(seed, TraceMode::Text);
@@ -25,7 +25,7 @@ fn ms(ms: u64) -> Duration {
 /// observations, the trace digest and the trace text.
 fn race(seed: u64) -> (Vec<String>, u64, String) {
     let (mut world, host) = world(seed);
-    let journal = Journal::default();
+    let journal = EventLog::default();
     let seen = Rc::clone(&journal);
     world.start(host, |env| {
         Box::pin(async move {

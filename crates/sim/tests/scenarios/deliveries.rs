@@ -14,7 +14,7 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::check::Violation;
-use quorate_sim::check::queue::{PushOutcome, Queues, check};
+use quorate_sim::check::queue::{PushOutcome, QueueHistory, check};
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{HostId, KillMode, Pause, SimTime, TrueClock};
 use tokio::io::AsyncWriteExt as _;
@@ -46,11 +46,11 @@ enum Fault {
 }
 
 /// The state that the clients of one run share.
-struct Run {
+struct SharedState {
     fault: Fault,
     keys: [&'static str; 2],
     now: TrueClock,
-    queues: RefCell<Queues>,
+    queues: RefCell<QueueHistory>,
     /// When each worker sent its latest pop, by node and worker. A worker that has stopped is
     /// absent.
     pops: RefCell<BTreeMap<(u64, u64), SimTime>>,
@@ -59,7 +59,7 @@ struct Run {
     is_over: Cell<bool>,
 }
 
-async fn produce(env: Env, addr: String, node: u64, run: Rc<Run>) {
+async fn produce(env: Env, addr: String, node: u64, run: Rc<SharedState>) {
     let mut connection = Connection::open(&env, &addr).await;
     for number in (0..).take_while(|_| !run.is_over.get()) {
         let element = format!("{node}.{number}");
@@ -103,7 +103,7 @@ async fn pop(
     connection.hear().await
 }
 
-async fn work(env: Env, addr: String, worker: (u64, u64), run: Rc<Run>) {
+async fn work(env: Env, addr: String, worker: (u64, u64), run: Rc<SharedState>) {
     let mut connection = Connection::open(&env, &addr).await;
     let may_disconnect = matches!(run.fault, Fault::CutOff | Fault::Outage(_));
     while !run.is_over.get() {
@@ -177,7 +177,7 @@ fn stall_majority(sim: &mut Sim, duration: Duration) {
     }
 }
 
-fn inject(sim: &mut Sim, run: &Run, hits_leader: bool) {
+fn inject(sim: &mut Sim, run: &SharedState, hits_leader: bool) {
     sim.run_for(SECOND * 3 / 4);
     run.slowest_push.take();
     sim.run_for(SECOND / 4);
@@ -222,8 +222,15 @@ fn play(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Vec<Violati
     };
     let keys = ["first", if shards == 0 && !grows { "second" } else { "{first}second" }];
     let (queues, pops, slowest_push, is_over) = Default::default();
-    let run =
-        Rc::new(Run { fault, keys, now: sim.world.clock(), queues, pops, slowest_push, is_over });
+    let run = Rc::new(SharedState {
+        fault,
+        keys,
+        now: sim.world.clock(),
+        queues,
+        pops,
+        slowest_push,
+        is_over,
+    });
     sim.look_at("first");
     for node in 1..=3 {
         start(&mut sim, node, |env, addr| produce(env, addr, node, Rc::clone(&run)));

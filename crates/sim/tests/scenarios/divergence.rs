@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_engine::{EngineFactory, EngineKind};
 use quorate_node::Config;
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
-use quorate_sim::engines::{CorruptNode, CorruptingFactory, SimEngineFactory};
+use quorate_sim::engines::{CorruptingFactory, CorruptionSwitch, SimEngineFactory};
 use quorate_sim::resp::Frame;
 use quorate_sim::world::KillMode;
 
@@ -18,8 +18,8 @@ const STATES: u64 = 2_000;
 /// A snapshot threshold so high that a restart finds only the log, and replays it.
 const LOGS: u64 = 1 << 30;
 
-fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, CorruptNode) {
-    let rot = CorruptNode::default();
+fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, CorruptionSwitch) {
+    let rot = CorruptionSwitch::default();
     let seen = rot.clone();
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         config.scrub_every = Duration::from_secs(3_600);
@@ -35,7 +35,7 @@ fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, CorruptNo
 }
 
 /// Makes the state of `victim` diverge, while the state of `other` stays correct.
-fn diverge(sim: &mut Sim, rot: &CorruptNode, victim: u64, other: u64) {
+fn diverge(sim: &mut Sim, rot: &CorruptionSwitch, victim: u64, other: u64) {
     assert_eq!(sim.ask(other, &["SET", "precious", "4"]).0, ok());
     let caught_up = |sim: &Sim| sim.status(victim).applied == sim.status(other).applied;
     sim.until("both have the key", caught_up);

@@ -16,7 +16,7 @@ use quorate_env::tasks::Task;
 use quorate_node::Config;
 use quorate_node::shards::{Layout, NodeShardingRole};
 use quorate_sim::check::judge;
-use quorate_sim::client::{Clients, ReadLevel, web, within, workload};
+use quorate_sim::client::{ClientContext, ReadLevel, web, within, workload};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
 use quorate_sim::history::Outcome;
 use quorate_sim::observe::HashFrequency;
@@ -28,7 +28,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::healing::{in_zones, join, members, order};
 use crate::shards::watch_for;
 use crate::sim::{LONG, Sim, ok};
-use crate::versioned::Consumer;
+use crate::versioned::WakeCheckedStream;
 
 const STEP: Duration = Duration::from_millis(20);
 const MIB: u64 = 1 << 20;
@@ -132,7 +132,7 @@ impl OpenConnection {
 /// The clients of the first three nodes: random sessions, one with a long pipeline of increments, a
 /// subscriber to those increments' events, and one blocked client per hash tag.
 struct Load {
-    random: Clients,
+    random: ClientContext,
     tags: Vec<String>,
     counting: OpenConnection,
     rounds: usize,
@@ -152,7 +152,7 @@ impl Load {
         let tags = tags(4);
         let blocked = tags.iter().enumerate().map(block).collect();
         let nodes = sim.cluster.addresses()[..3].to_vec();
-        let random = Clients::new(sim.world.clock(), nodes).with_shards(4);
+        let random = ClientContext::new(sim.world.clock(), nodes).with_shards(4);
         for number in 1..=4 {
             let (host, clients) = (sim.world.add_host("a random client"), random.clone());
             let session = if number == 4 { web::session } else { workload::session };
@@ -251,7 +251,7 @@ fn is_refused(sim: &mut Sim, words: &str, why: &str) {
 #[test]
 fn a_cluster_without_shards_grows_to_four_while_its_clients_stay() {
     let sim = &mut three(2, 0, |_, _| ());
-    let mut watcher = Consumer::of_all(sim, 3);
+    let mut watcher = WakeCheckedStream::of_all(sim, 3);
     let lease = sim.run(1, &LeaseGrant { ttl: 25, id: 0 }).id;
     sim.run(1, &Put { lease, ..Put::new("leased", "v") });
     let (browser, keys) = (OpenConnection::to(sim, 2), ["k0", "k1", "k2", "k3"]);

@@ -82,7 +82,7 @@ pub(crate) fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
 }
 
 /// An administrative operation during which one disk fails.
-struct Change {
+struct AdminOp {
     words: &'static str,
     /// The directory whose disk operations are counted.
     dir: &'static str,
@@ -91,7 +91,7 @@ struct Change {
     shards_after: u16,
 }
 
-impl Change {
+impl AdminOp {
     /// Runs the change and fails the disk operation of `victim` that follows the first `passing`
     /// ones. If there were not that many operations, returns their number.
     fn play(&self, mut sim: Sim, victim: u64, passing: u64, failure: Failure) -> Option<u64> {
@@ -131,14 +131,14 @@ impl Change {
 #[test]
 fn the_first_split_ends_whichever_disk_operation_of_a_learner_fails() {
     let change =
-        Change { words: "GROW 1", dir: "/data/shards", is_of_deletion: false, shards_after: 1 };
+        AdminOp { words: "GROW 1", dir: "/data/shards", is_of_deletion: false, shards_after: 1 };
     change.fail_each_operation(|engine| with_keys(1, engine, 0), &[1, 2, 3]);
 }
 
 #[test]
 fn a_shard_splits_whichever_disk_operation_of_a_learner_fails() {
     let change =
-        Change { words: "GROW 2", dir: "/data/shards/2", is_of_deletion: false, shards_after: 2 };
+        AdminOp { words: "GROW 2", dir: "/data/shards/2", is_of_deletion: false, shards_after: 2 };
     change.fail_each_operation(|engine| with_keys(1, engine, 1), &[3, 1, 2]);
 }
 
@@ -153,7 +153,7 @@ fn a_member_is_deleted_whichever_disk_operation_fails() {
     };
     // n4 is in the same zone as n1, so it takes over one of n1's shards.
     let change =
-        Change { words: "BALANCE", dir: "/data/shards", is_of_deletion: true, shards_after: 2 };
+        AdminOp { words: "BALANCE", dir: "/data/shards", is_of_deletion: true, shards_after: 2 };
     change.fail_each_operation(begin, &[1]);
 }
 

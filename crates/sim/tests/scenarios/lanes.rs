@@ -30,20 +30,20 @@ impl DiskMonitor {
     }
 }
 
-struct WatchedTasks(Arc<dyn Tasks>, DiskMonitor);
+struct MonitoredTasks(Arc<dyn Tasks>, DiskMonitor);
 
-impl Tasks for WatchedTasks {
+impl Tasks for MonitoredTasks {
     fn spawn(&self, task: Task) {
         self.0.spawn(task);
     }
     fn lane(&self, name: &str) -> Box<dyn Lane> {
-        Box::new(WatchedLane(self.0.lane(name), self.1.clone()))
+        Box::new(MonitoredLane(self.0.lane(name), self.1.clone()))
     }
 }
 
-struct WatchedLane(Box<dyn Lane>, DiskMonitor);
+struct MonitoredLane(Box<dyn Lane>, DiskMonitor);
 
-impl Lane for WatchedLane {
+impl Lane for MonitoredLane {
     fn submit(&self, job: Job) {
         let on_lane = Arc::clone(&self.1.on_lane);
         self.0.submit(Box::new(move || {
@@ -54,12 +54,12 @@ impl Lane for WatchedLane {
     }
 }
 
-struct WatchedDisk(Arc<dyn Disk>, DiskMonitor);
+struct MonitoredDisk(Arc<dyn Disk>, DiskMonitor);
 
-impl Disk for WatchedDisk {
+impl Disk for MonitoredDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let file = self.0.open(path, mode)?;
-        Ok(Box::new(WatchedFile(file, path.into(), self.1.clone())))
+        Ok(Box::new(MonitoredFile(file, path.into(), self.1.clone())))
     }
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.1.blocks("create", dir);
@@ -91,9 +91,9 @@ impl Disk for WatchedDisk {
     }
 }
 
-struct WatchedFile(Box<dyn DiskFile>, Box<Path>, DiskMonitor);
+struct MonitoredFile(Box<dyn DiskFile>, Box<Path>, DiskMonitor);
 
-impl DiskFile for WatchedFile {
+impl DiskFile for MonitoredFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.0.read_at(buf, offset)
     }
@@ -132,8 +132,8 @@ fn a_running_node_writes_and_syncs_only_on_worker_threads() {
     let look = move |spec: &mut quorate_sim::cluster::NodeSpec| {
         let watch = of(&looked, spec.number);
         watch.runs.store(false, Ordering::Relaxed);
-        spec.env.disk = Arc::new(WatchedDisk(Arc::clone(&spec.env.disk), watch.clone()));
-        spec.env.tasks = Arc::new(WatchedTasks(Arc::clone(&spec.env.tasks), watch));
+        spec.env.disk = Arc::new(MonitoredDisk(Arc::clone(&spec.env.disk), watch.clone()));
+        spec.env.tasks = Arc::new(MonitoredTasks(Arc::clone(&spec.env.tasks), watch));
     };
     let started = move |spec: &quorate_sim::cluster::NodeSpec| {
         of(&begun, spec.number).runs.store(true, Ordering::Relaxed);

@@ -111,13 +111,13 @@ async fn accept(env: Env, mut listener: Box<dyn Listener>, peers: Rc<Peers>) {
     }
 }
 
-struct Pair {
+struct HostPair {
     world: World,
     hosts: [HostId; 2],
     seen: [PeerEvents; 2],
 }
 
-impl Pair {
+impl HostPair {
     fn new(seed: u64) -> Self {
         let mut world = World::new(seed, TraceMode::Digest);
         let hosts = [world.add_host("n1"), world.add_host("n2")];
@@ -141,7 +141,7 @@ impl Pair {
 
 #[test]
 fn idle_links_stay_up() {
-    let mut pair = Pair::new(1);
+    let mut pair = HostPair::new(1);
     pair.run_for(Duration::from_secs(60));
     for (seen, other) in pair.seen.iter().zip([2, 1]) {
         assert!(seen.is_up(other));
@@ -153,7 +153,7 @@ fn idle_links_stay_up() {
 
 #[test]
 fn links_go_down_when_a_peer_loses_power_and_recover_when_it_returns() {
-    let mut pair = Pair::new(2);
+    let mut pair = HostPair::new(2);
     pair.world.kill(pair.hosts[1], KillMode::Power);
     pair.run_for(NOTICED);
     let first = pair.seen[0].clone();
@@ -166,7 +166,7 @@ fn links_go_down_when_a_peer_loses_power_and_recover_when_it_returns() {
 
 #[test]
 fn bytes_for_a_peer_that_has_vanished_do_not_pile_up() {
-    let mut pair = Pair::new(3);
+    let mut pair = HostPair::new(3);
     pair.world.kill(pair.hosts[1], KillMode::Power);
     let first = pair.seen[0].clone();
     for _ in 0..64 {
@@ -184,7 +184,7 @@ fn bytes_for_a_peer_that_has_vanished_do_not_pile_up() {
 #[test]
 fn a_cut_in_one_direction_takes_the_links_down_and_healing_brings_them_back() {
     for (from, to) in [(0, 1), (1, 0)] {
-        let mut pair = Pair::new(4);
+        let mut pair = HostPair::new(4);
         pair.world.wire().cut(pair.hosts[from], pair.hosts[to]);
         pair.run_for(NOTICED);
         for (seen, other) in pair.seen.iter().zip([2, 1]) {
@@ -201,7 +201,7 @@ fn a_cut_in_one_direction_takes_the_links_down_and_healing_brings_them_back() {
 /// A process that was paused must not mistake its own pause for silence from its peers.
 #[test]
 fn links_survive_a_pause_that_is_shorter_than_the_silence_allowed() {
-    let mut pair = Pair::new(5);
+    let mut pair = HostPair::new(5);
     pair.world.pause(pair.hosts[0], Duration::from_secs(1), quorate_sim::world::Pause::Process);
     pair.run_for(Duration::from_secs(3));
     for (seen, other) in pair.seen.iter().zip([2, 1]) {
@@ -214,7 +214,7 @@ fn links_survive_a_pause_that_is_shorter_than_the_silence_allowed() {
 /// messages as usual.
 #[test]
 fn snapshot_chunks_are_not_read_until_earlier_chunks_are_written() {
-    let mut pair = Pair::new(6);
+    let mut pair = HostPair::new(6);
     let [first, second] = pair.seen.clone();
     let mib = |out: &mut Vec<u8>| out.resize(out.len() + (1 << 20), 0);
     for _ in 0..24 {

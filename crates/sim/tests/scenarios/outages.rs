@@ -78,7 +78,7 @@ const CLASSES: [CommandClass; 8] = [
 
 /// The nodes that a fault affects. The effects begin in the order of the fields.
 #[derive(Clone, Copy, Default)]
-struct Fault {
+struct AffectedNodes {
     /// The nodes whose disks are too small for a snapshot, although their logs accept entries.
     low: &'static [u64],
     /// The nodes whose disks have no free space, and whose logs have used up their segments.
@@ -89,30 +89,30 @@ struct Fault {
     isolated: &'static [u64],
 }
 
-fn faults() -> [(&'static str, Fault); 17] {
-    let none = Fault::default();
+fn faults() -> [(&'static str, AffectedNodes); 17] {
+    let none = AffectedNodes::default();
     [
-        ("leader down", Fault { down: &[LEADER], ..none }),
-        ("leader and A down", Fault { down: &[LEADER, A], ..none }),
-        ("A and B down", Fault { down: &[A, B], ..none }),
-        ("all isolated", Fault { isolated: &[LEADER, A, B], ..none }),
-        ("A low on space", Fault { low: &[A], ..none }),
-        ("A and B low on space", Fault { low: &[A, B], ..none }),
-        ("all low on space", Fault { low: &[LEADER, A, B], ..none }),
-        ("A full", Fault { full: &[A], ..none }),
-        ("leader full", Fault { full: &[LEADER], ..none }),
-        ("A and B full", Fault { full: &[A, B], ..none }),
-        ("A full, B down", Fault { full: &[A], down: &[B], ..none }),
-        ("A full, leader down", Fault { full: &[A], down: &[LEADER], ..none }),
-        ("A stalled", Fault { stalled: &[A], ..none }),
-        ("leader stalled", Fault { stalled: &[LEADER], ..none }),
-        ("A and B stalled", Fault { stalled: &[A, B], ..none }),
-        ("all stalled", Fault { stalled: &[LEADER, A, B], ..none }),
-        ("A stalled, leader down", Fault { stalled: &[A], down: &[LEADER], ..none }),
+        ("leader down", AffectedNodes { down: &[LEADER], ..none }),
+        ("leader and A down", AffectedNodes { down: &[LEADER, A], ..none }),
+        ("A and B down", AffectedNodes { down: &[A, B], ..none }),
+        ("all isolated", AffectedNodes { isolated: &[LEADER, A, B], ..none }),
+        ("A low on space", AffectedNodes { low: &[A], ..none }),
+        ("A and B low on space", AffectedNodes { low: &[A, B], ..none }),
+        ("all low on space", AffectedNodes { low: &[LEADER, A, B], ..none }),
+        ("A full", AffectedNodes { full: &[A], ..none }),
+        ("leader full", AffectedNodes { full: &[LEADER], ..none }),
+        ("A and B full", AffectedNodes { full: &[A, B], ..none }),
+        ("A full, B down", AffectedNodes { full: &[A], down: &[B], ..none }),
+        ("A full, leader down", AffectedNodes { full: &[A], down: &[LEADER], ..none }),
+        ("A stalled", AffectedNodes { stalled: &[A], ..none }),
+        ("leader stalled", AffectedNodes { stalled: &[LEADER], ..none }),
+        ("A and B stalled", AffectedNodes { stalled: &[A, B], ..none }),
+        ("all stalled", AffectedNodes { stalled: &[LEADER, A, B], ..none }),
+        ("A stalled, leader down", AffectedNodes { stalled: &[A], down: &[LEADER], ..none }),
     ]
 }
 
-impl Fault {
+impl AffectedNodes {
     fn begin(self, sim: &mut Sim) {
         if !self.low.is_empty() {
             let offset = SMALL_DISK_BYTES.to_string();
@@ -265,7 +265,7 @@ impl Client {
     }
 }
 
-fn start_cluster(seed: u64, fault: Fault) -> Sim {
+fn start_cluster(seed: u64, fault: AffectedNodes) -> Sim {
     let adjust = |_: &NodeSpec, config: &mut Config| {
         // No log is compacted before its disk is full.
         (config.segment_bytes, config.snapshot_log_bytes) = (SEGMENT_BYTES, 64 << 20);
@@ -282,7 +282,7 @@ fn start_cluster(seed: u64, fault: Fault) -> Sim {
 }
 
 /// Returns the columns that identify each case, and the case's line.
-fn observe(seed: u64, name: &str, fault: Fault) -> Vec<(String, String)> {
+fn observe(seed: u64, name: &str, fault: AffectedNodes) -> Vec<(String, String)> {
     let mut sim = start_cluster(seed, fault);
     let fault_at = Rc::new(Cell::new(None));
     let mut cases = Vec::new();

@@ -23,17 +23,17 @@ const IDLE_SECONDS: u64 = 10;
 const COMMANDS: u64 = 1_000;
 
 /// The numbers of socket writes, bytes written, and task polls.
-type Counts = [u64; 3];
+type IoCounts = [u64; 3];
 
 #[derive(Debug)]
 struct Costs {
     /// The mean cost per second of the nodes that do not vote in the root group. `of_leader` is
     /// that of the root group's leader. In both, polls are the mean of all nodes.
-    idle: Counts,
-    of_leader: Counts,
+    idle: IoCounts,
+    of_leader: IoCounts,
     /// The total cost of a thousand `SET` commands, across all nodes.
-    set: Counts,
-    get: Counts,
+    set: IoCounts,
+    get: IoCounts,
 }
 
 /// Creates a cluster of `machines` nodes with two shard replicas each.
@@ -62,7 +62,7 @@ fn of_size(machines: u64) -> Sim {
 }
 
 /// Returns the counts of each node during `work`. The poll count is the total of all nodes.
-fn count(sim: &mut Sim, work: impl FnOnce(&mut Sim)) -> Vec<Counts> {
+fn count(sim: &mut Sim, work: impl FnOnce(&mut Sim)) -> Vec<IoCounts> {
     let counts = |sim: &Sim| {
         let (wire, polls) = (sim.world.wire(), sim.world.all_polls());
         let of = |host| [wire.writes_of(host), wire.bytes_of(host), polls];
@@ -70,18 +70,18 @@ fn count(sim: &mut Sim, work: impl FnOnce(&mut Sim)) -> Vec<Counts> {
     };
     let before = counts(sim);
     work(sim);
-    let less = |(after, before): (Counts, Counts)| [0, 1, 2].map(|at| after[at] - before[at]);
+    let less = |(after, before): (IoCounts, IoCounts)| [0, 1, 2].map(|at| after[at] - before[at]);
     counts(sim).into_iter().zip(before).map(less).collect()
 }
 
-fn sum(all: &[Counts]) -> Counts {
+fn sum(all: &[IoCounts]) -> IoCounts {
     let of = |at: usize| all.iter().map(|counts| counts[at]).sum();
     [of(0), of(1), all[0][2]]
 }
 
 /// Sends commands sequentially to a node without a replica of their shard. Returns their cost in
 /// excess of `idle`, which is the whole cluster's idle cost in [`IDLE_SECONDS`].
-fn cost_of(sim: &mut Sim, name: &'static str, idle: Counts) -> Counts {
+fn cost_of(sim: &mut Sim, name: &'static str, idle: IoCounts) -> IoCounts {
     let layout = sim.cluster.watch().layout().unwrap();
     let (key, voters) = (tags_of(&layout.map).remove(0), ShardId::FIRST.pick(&layout.placement));
     let mut machines = sim.cluster.hosts().into_iter().zip(sim.cluster.staying());
@@ -123,7 +123,7 @@ fn costs(machines: u64) -> Costs {
     let is_spare =
         |number: &usize| rows.iter().any(|it| it.id == format!("n{number}") && !it.voter);
     let spares = Vec::from_iter((1..=each.len()).filter(is_spare).map(|number| each[number - 1]));
-    let mean = |all: &[Counts]| {
+    let mean = |all: &[IoCounts]| {
         let ([writes, bytes, polls], count) = (sum(all), all.len() as u64);
         [writes / count, bytes / count, polls / machines].map(|it| it / IDLE_SECONDS)
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::engines::{CorruptNode, CorruptingFactory};
+use quorate_sim::engines::{CorruptingFactory, CorruptionSwitch};
 use quorate_sim::world::KillMode;
 
 use crate::sim::{Sim, ok};
@@ -15,8 +15,8 @@ use crate::sim::{Sim, ok};
 const EVERY: Duration = Duration::from_secs(4);
 
 /// Creates three nodes that scrub often, and a switch that corrupts the data of one node.
-fn sim() -> (Sim, CorruptNode) {
-    let rot = CorruptNode::default();
+fn sim() -> (Sim, CorruptionSwitch) {
+    let rot = CorruptionSwitch::default();
     let seen = rot.clone();
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         config.scrub_every = EVERY;

@@ -85,9 +85,9 @@ impl Wake for WakeFlag {
 }
 
 /// A stream that is polled only after it was woken, so that a lost wake-up shows.
-pub(crate) struct Consumer(Box<dyn WatchStream>, Arc<WakeFlag>);
+pub(crate) struct WakeCheckedStream(Box<dyn WatchStream>, Arc<WakeFlag>);
 
-impl Consumer {
+impl WakeCheckedStream {
     fn under(sim: &Sim, number: u64, acl_version: AclVersion) -> Self {
         Self(
             sim.node(number).watch(acl_version).unwrap(),
@@ -149,7 +149,7 @@ fn ten_thousand_watchers_get_their_events_in_short_event_loop_iterations() {
     for engine in ENGINES {
         let mut sim = cluster(1, engine, without_snapshots);
         (0..100).for_each(|at| drop(sim.run(1, &puts(at * 100..at * 100 + 100))));
-        let mut consumer = Consumer::under(&sim, 1, AclVersion::TRUSTED);
+        let mut consumer = WakeCheckedStream::under(&sim, 1, AclVersion::TRUSTED);
         for key in 0..10_000 {
             let request = WatchRequest::new(KeyRange::key(format!("k{key:05}")));
             consumer.0.create(None, request.starting_at(1)).unwrap();
@@ -172,7 +172,7 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
     for (engine, compacts) in [(ENGINES[0], false), (ENGINES[1], false), (ENGINES[0], true)] {
         let mut sim = cluster(3, engine, |it| (it.snapshot_log_bytes, it.entries_kept) = (4096, 0));
         let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
-        let mut consumer = Consumer::of_all(&mut sim, follower);
+        let mut consumer = WakeCheckedStream::of_all(&mut sim, follower);
         sim.isolate(follower);
         sim.run_for(5 * SECOND);
         (0..700).for_each(|at| drop(sim.run(leader, &Put::new("k", format!("{at:0500}")))));
@@ -203,7 +203,7 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
 fn the_no_leader_notice_is_sent_once_after_three_seconds_and_not_in_an_election() {
     let mut sim = cluster(3, EngineKind::Memory, |_| ());
     let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
-    let mut consumer = Consumer::of_all(&mut sim, follower);
+    let mut consumer = WakeCheckedStream::of_all(&mut sim, follower);
     sim.world.pause(sim.host(follower), 5 * SECOND, Pause::Process);
     assert_eq!(consumer.within(&mut sim, 6 * SECOND), None);
     sim.stop(leader, KillMode::Process);
@@ -223,7 +223,7 @@ fn a_learner_that_is_cut_off_says_no_leader_and_starts_no_watch_from_now() {
     sim.run_for(SECOND);
     sim.isolate(learner);
     let revision = sim.run(leader, &Put::new("k", "v")).revision;
-    let mut consumer = Consumer::under(&sim, learner, AclVersion::TRUSTED);
+    let mut consumer = WakeCheckedStream::under(&sim, learner, AclVersion::TRUSTED);
     consumer.0.create(None, WatchRequest::new(KeyRange::all())).unwrap();
     assert_eq!(consumer.next(&mut sim), Notice::NoLeader);
     sim.run_for(10 * SECOND);
@@ -234,7 +234,7 @@ fn a_learner_that_is_cut_off_says_no_leader_and_starts_no_watch_from_now() {
 #[test]
 fn an_idle_watcher_gets_a_progress_notification_every_five_seconds() {
     let mut sim = cluster(1, EngineKind::Memory, |_| ());
-    let mut consumer = Consumer::under(&sim, 1, AclVersion::TRUSTED);
+    let mut consumer = WakeCheckedStream::under(&sim, 1, AclVersion::TRUSTED);
     let quiet = WatchRequest { progress_notify: true, ..WatchRequest::new(KeyRange::key("q")) };
     consumer.0.create(None, quiet).unwrap();
     consumer.next(&mut sim);
@@ -252,7 +252,7 @@ fn a_watch_stream_ends_when_its_permissions_change_or_its_node_stops() {
     assert_eq!(sim.ask(1, &["ACL", "SETUSER", "ann", "on", ">a", "~*", "+@versioned"]).0, ok());
     let acl_version = sim.node(1).roster().users().get(b"ann").unwrap().acl_version;
     let (mut anns, mut other) =
-        (Consumer::under(&sim, 1, acl_version), Consumer::of_all(&mut sim, 1));
+        (WakeCheckedStream::under(&sim, 1, acl_version), WakeCheckedStream::of_all(&mut sim, 1));
     anns.0.create(None, WatchRequest::new(KeyRange::all()).starting_at(1)).unwrap();
     sim.run(1, &Put::new("k", "v"));
     anns.events(&mut sim, 1);
@@ -278,7 +278,7 @@ fn life_of_a_lease(ttl: i64, disturb: impl FnOnce(&mut Sim, u64)) -> Duration {
             Duration::from_millis(1),
         );
     }
-    let mut consumer = Consumer::of_all(&mut sim, follower);
+    let mut consumer = WakeCheckedStream::of_all(&mut sim, follower);
     // Start the lease clock with another lease first.
     sim.run(follower, &LeaseGrant { ttl: 999, id: 0 });
     sim.run_for(Duration::from_millis(1480));
@@ -339,7 +339,7 @@ fn a_cluster_of_an_older_format_writes_nothing_and_tells_a_watcher_why() {
     });
     sim.run_for(SECOND);
     let applied = sim.status(1).applied;
-    let mut consumer = Consumer::of_all(&mut sim, 1);
+    let mut consumer = WakeCheckedStream::of_all(&mut sim, 1);
     let notice = consumer.next(&mut sim);
     assert!(matches!(&notice, Notice::Cancelled { reason, .. } if reason.contains("upgrade")));
     sim.run_for(5 * SECOND);
@@ -358,7 +358,7 @@ fn history_is_compacted_before_a_write_is_refused() {
             config.max_memory_bytes = LIMIT;
             config.history_bytes = (engine == EngineKind::Disk).then_some(LIMIT / 4);
         });
-        let mut consumer = Consumer::of_all(&mut sim, 1);
+        let mut consumer = WakeCheckedStream::of_all(&mut sim, 1);
         for at in 0..1500 {
             sim.run(1, &Put::new(format!("k{}", at % present), value.clone()));
             consumer.events(&mut sim, 1);
@@ -376,7 +376,7 @@ fn a_revision_above_the_size_of_the_history_stays_until_a_late_follower_has_sent
     let mut sim = cluster(3, EngineKind::Memory, |config| config.history_bytes = Some(1024));
     let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
     sim.run(leader, &puts(0..100));
-    let mut consumer = Consumer::of_all(&mut sim, follower);
+    let mut consumer = WakeCheckedStream::of_all(&mut sim, follower);
     sim.world.pause(sim.host(follower), Duration::from_millis(250), Pause::Process);
     sim.run(leader, &DeleteRange { range: KeyRange::all(), prev_kv: false });
     let revision = sim.run(leader, &Put::new("k", "v")).revision;
@@ -388,7 +388,7 @@ fn a_revision_above_the_size_of_the_history_stays_until_a_late_follower_has_sent
 #[test]
 fn a_lease_is_no_later_with_long_ticks() {
     let mut sim = cluster(1, EngineKind::Memory, |it| it.pace.tick = Duration::from_millis(250));
-    let mut consumer = Consumer::of_all(&mut sim, 1);
+    let mut consumer = WakeCheckedStream::of_all(&mut sim, 1);
     let sent = sim.world.now();
     let lease = sim.run(1, &LeaseGrant { ttl: 20, id: 0 }).id;
     sim.run(1, &Put { lease, ..Put::new("k", "v") });
@@ -400,7 +400,7 @@ fn a_lease_is_no_later_with_long_ticks() {
 #[test]
 fn a_lease_does_not_wait_for_a_whole_step_of_the_clock() {
     let mut sim = cluster(1, EngineKind::Memory, |_| ());
-    let mut consumer = Consumer::of_all(&mut sim, 1);
+    let mut consumer = WakeCheckedStream::of_all(&mut sim, 1);
     for ttl in 2..6 {
         let sent = sim.world.now();
         let lease = sim.run(1, &LeaseGrant { ttl, id: 0 }).id;

@@ -17,7 +17,7 @@ use crate::shards::machines::alone;
 
 /// One call of a command that reaches both shards. The tag `{b}` belongs to shard 1, the tag `{a}`
 /// to shard 2, and the prefix `c` is a cache.
-struct Example {
+struct CrossShardCall {
     /// The name of the command in the command table.
     name: &'static str,
     /// Creates the data that `write` changes.
@@ -27,8 +27,8 @@ struct Example {
     probe: &'static str,
 }
 
-const fn on_keys(name: &'static str, write: &'static str) -> Example {
-    Example {
+const fn on_keys(name: &'static str, write: &'static str) -> CrossShardCall {
+    CrossShardCall {
         name,
         setup: "GETSET c{a} old; GETSET c{b} old",
         write,
@@ -36,7 +36,7 @@ const fn on_keys(name: &'static str, write: &'static str) -> Example {
     }
 }
 
-const EXAMPLES: [Example; 13] = [
+const EXAMPLES: [CrossShardCall; 13] = [
     on_keys("DEL", "DEL c{a} c{b}"),
     on_keys("UNLINK", "UNLINK c{a} c{b}"),
     on_keys("SET", "MULTI; SET c{a} new; SET c{b} new; EXEC"),
@@ -47,19 +47,19 @@ const EXAMPLES: [Example; 13] = [
     on_keys("PEXPIRE", "MULTI; PEXPIRE c{a} 9000000; PEXPIRE c{b} 9000000; EXEC"),
     on_keys("FLUSHDB", "FLUSHDB"),
     on_keys("FLUSHALL", "FLUSHALL"),
-    Example {
+    CrossShardCall {
         name: "FT.DROPINDEX",
         setup: "FT.CREATE books PREFIX 1 {b}book: SCHEMA g TAG; HSET {b}book:1 g x",
         write: "FT.DROPINDEX books DD",
         probe: "FT._LIST; EXISTS {b}book:1",
     },
-    Example {
+    CrossShardCall {
         name: "SCRIPT.FLUSH",
         setup: "SCRIPT LOAD return",
         write: "SCRIPT FLUSH",
         probe: "SCRIPT EXISTS 63143b6f8007b98c53ca2149822777b3566f9241",
     },
-    Example {
+    CrossShardCall {
         name: "IMPORT.END",
         setup: "IMPORT STEP 0 1 root; MULTI; IMPORT STEP 0 1 one; GET b; EXEC; \
                 MULTI; IMPORT STEP 0 1 two; GET a; EXEC",
@@ -100,7 +100,7 @@ fn every_divided_or_broadcast_write_is_undone_in_all_groups() {
     let cluster = alone(&[&["--shards", "2"][..], &with_archive(place)].concat());
     shown(&cluster, 0, "a backup", |it| it["last"].is_object());
     done(&["cache", "add", "--prefix", "c", "--addr", cluster.addr(0)]);
-    for Example { name, setup, write, probe } in EXAMPLES {
+    for CrossShardCall { name, setup, write, probe } in EXAMPLES {
         replies(&cluster, setup);
         let before = replies(&cluster, probe);
         // Entries of the same millisecond have no order.

@@ -4,7 +4,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_sim::client::Clients;
+use quorate_sim::client::ClientContext;
 use quorate_sim::shards::tags;
 
 use super::{FRONT_CONNECTIONS, THREADS, expect, metric, stop_cleanly};
@@ -58,7 +58,8 @@ fn run_phase(cluster: &Cluster, random: &mut Random, is_finished: impl Fn() -> b
 fn moving_connections_stay_linearizable_during_kills_user_changes_splits_and_shutdowns() {
     let mut cluster = three_machines(THREADS);
     let mut random = Random::new(cluster.seed());
-    let configure = |clients: Clients| Clients { moves: true, ..clients.with_shards(SHARDS) };
+    let configure =
+        |clients: ClientContext| ClientContext { moves: true, ..clients.with_shards(SHARDS) };
     let sessions = Sessions::start_with(cluster.addrs(), SESSIONS, cluster.seed(), configure);
     run_phase(&cluster, &mut random, || true);
     // The clients use the slots of the first and the last tag throughout the test.

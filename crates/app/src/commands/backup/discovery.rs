@@ -1,7 +1,7 @@
 //! Asks a running cluster for its backup location, so that `backup list` and `backup log` work with
 //! the same connection settings as the other commands.
 
-use quorate_client::http::Server;
+use quorate_client::http::NodeEndpoint;
 use quorate_client::{progress, shown};
 use quorate_env::real::Executor;
 use serde_json::Value;
@@ -28,7 +28,7 @@ pub(super) fn with_location(layers: Layers) -> Result<Layers, Failure> {
     }
     let (env, executor) = (tls::env(&layers)?, Executor::new()?);
     let addrs = tool::addrs(&layers)?;
-    let server = executor.run(Server::first_of(&env, &addrs, tool::login(&layers)?));
+    let server = executor.run(NodeEndpoint::first_of(&env, &addrs, tool::login(&layers)?));
     let server = server.map_err(Failure::unanswered)?;
     let node = executor.run(server.ask(&env, "GET /v1/node", &Value::Null)).map_err(|why| {
         Failure::other(format!("can't ask for the backup location: {why}; {NO_LOCATION}"))

@@ -8,11 +8,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_backup::Keys;
-use quorate_client::http::Server;
+use quorate_client::http::NodeEndpoint;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use quorate_env::{Net, Stream};
-use quorate_offline::backup::{self, BackupError, BlockReader, CheckedBackup, Contents};
+use quorate_offline::backup::{self, BackupError, BlockReader, CheckedBackup, TableOfContents};
 use tokio::io::AsyncReadExt as _;
 
 /// The download fails if the node sends nothing for this long.
@@ -31,9 +31,9 @@ const AHEAD_BYTES_MAX: usize = 128 << 20;
 
 /// The node that sends the backup.
 #[derive(Clone)]
-pub(super) struct Source {
+pub(super) struct SourceNode {
     pub(super) net: Arc<dyn Net>,
-    pub(super) server: Server,
+    pub(super) server: NodeEndpoint,
     pub(super) stale: bool,
 }
 
@@ -117,7 +117,7 @@ impl Transfer {
     ///
     /// # Errors
     /// The download failed. The error text contains the reason.
-    pub(super) fn with_header(mut self) -> Result<(Self, Contents), String> {
+    pub(super) fn with_header(mut self) -> Result<(Self, TableOfContents), String> {
         // The download thread exits on an invalid header, so an error here means more data is
         // needed.
         while let Ok(piece) = self.pieces.recv() {
@@ -168,7 +168,7 @@ impl Transfer {
     }
 }
 
-impl Source {
+impl SourceNode {
     /// Asks the node for a backup.
     pub(super) fn begin(self) -> Transfer {
         let ((sender, pieces), (written, receiver)) = (mpsc::channel(), mpsc::channel());

@@ -20,7 +20,7 @@ const NO_BACKUP: &str = "specify a backup file, a backup location or - for stand
 const NEEDS_LOCATION: &str =
     "this flag requires a backup directory or an S3 prefix, not a single backup file";
 
-pub(crate) struct Input {
+pub(crate) struct BackupInput {
     /// The path or URL of the backup.
     pub(crate) name: String,
     /// The backup's location and file. `None` for an explicitly named local file, which may be a
@@ -43,7 +43,7 @@ pub(crate) enum ClusterChoice {
     OfOneCluster,
 }
 
-impl Input {
+impl BackupInput {
     /// Selects the backup specified by the positional argument `word`.
     pub(crate) fn of(layers: &Layers, word: &str, newest: ClusterChoice) -> Result<Self, Failure> {
         let missing = || Failure::usage(NO_BACKUP);

@@ -9,7 +9,7 @@ use quorate_client::progress;
 use quorate_client::shown::for_shell;
 use quorate_offline::backup::{BackupError, KeyCounts};
 
-use super::input::Input;
+use super::input::BackupInput;
 use super::place;
 use crate::output::moment;
 use crate::settings::layers::{Layers, Source};
@@ -55,7 +55,7 @@ fn loss(earlier: KeyCounts, newest: KeyCounts) -> Option<(&'static str, (u64, u6
 
 /// Warns if `backup` was chosen as the newest, and an earlier one has far more keys. `dir` is where
 /// it will be restored.
-pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
+pub(super) fn warn_of_loss(layers: &Layers, backup: &BackupInput, dir: &str) {
     let Some((destination, newest)) = &backup.stored else { return };
     if backup.earlier.is_empty() {
         return;

@@ -42,11 +42,12 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (groups, mut logs) = (archive::groups(&*destination, &cluster)?, Vec::new());
     for group in &groups {
         let entries = Entries::since(&*destination, group, since_ms);
-        let mut log = Log { group, entries, first: None, next: None, skipped: 0, has_gap: false };
+        let mut log =
+            GroupLogReader { group, entries, first: None, next: None, skipped: 0, has_gap: false };
         log.advance(&filter)?;
         logs.push(log);
     }
-    let at_ms = |log: &Log<'_>| log.next.as_ref().map(|line| line.point.at_ms);
+    let at_ms = |log: &GroupLogReader<'_>| log.next.as_ref().map(|line| line.point.at_ms);
     while let Some(log) = logs.iter_mut().filter(|it| it.next.is_some()).min_by_key(|it| at_ms(it))
     {
         log.show(json, out)?;
@@ -92,12 +93,12 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 /// The archive of one group.
-struct Log<'a> {
+struct GroupLogReader<'a> {
     group: &'a Group,
     entries: Entries<'a>,
     /// The first entry that was read.
     first: Option<RecoveryPoint>,
-    next: Option<Line>,
+    next: Option<MatchedEntry>,
     /// The number of files that could not be read.
     skipped: usize,
     /// True if entries are missing that retention should have kept.
@@ -105,13 +106,13 @@ struct Log<'a> {
 }
 
 /// The first writes of an entry that match, and how many more there are.
-struct Line {
+struct MatchedEntry {
     point: RecoveryPoint,
     writes: Vec<FormattedWrite>,
     more: usize,
 }
 
-impl Log<'_> {
+impl GroupLogReader<'_> {
     /// Formats an entry's index in the syntax of `--before`.
     fn name(&self, index: u64) -> String {
         self.group.label().map_or_else(|| index.to_string(), |shard| format!("{shard}:{index}"))
@@ -154,7 +155,7 @@ impl Log<'_> {
                 });
             });
             read.map_err(|error| self.entries.unknown(point.index, error))?;
-            self.next = (!writes.is_empty()).then_some(Line { point, writes, more });
+            self.next = (!writes.is_empty()).then_some(MatchedEntry { point, writes, more });
         }
         if self.next.is_none()
             && let Some(gap) = self.entries.missing_at_end()
@@ -172,7 +173,8 @@ impl Log<'_> {
     }
 
     fn show(&self, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
-        let Some(Line { point: RecoveryPoint { index, at_ms }, writes, more }) = &self.next else {
+        let Some(MatchedEntry { point: RecoveryPoint { index, at_ms }, writes, more }) = &self.next
+        else {
             return Ok(());
         };
         if json {

@@ -10,7 +10,7 @@ use quorate_backup::{
     Destination, Directory, EncryptedDestination, File, Name, all_backups_among,
     has_encrypted_backups,
 };
-use quorate_offline::backup::Contents;
+use quorate_offline::backup::TableOfContents;
 
 use super::encryption;
 use crate::commands::destination::STANDARD;
@@ -180,7 +180,11 @@ impl BackupLocation {
     }
 
     /// A new file in this directory or prefix, for the backup with `contents`.
-    pub(super) fn file_for(&self, layers: &Layers, contents: &Contents) -> Result<Self, Failure> {
+    pub(super) fn file_for(
+        &self,
+        layers: &Layers,
+        contents: &TableOfContents,
+    ) -> Result<Self, Failure> {
         let destination = self.destination(layers)?;
         destination.prepare().map_err(failed)?;
         let (header, shards) = (contents.header, contents.count());

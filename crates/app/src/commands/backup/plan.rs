@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::duration::{self, LONGEST};
-use quorate_api::settings::{ALL, Target};
+use quorate_api::settings::{ALL, SettingOwner};
 use quorate_backup::{Plan, Retention};
 
 use super::encryption;
@@ -28,7 +28,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     place::encryption(layers)?;
     encryption::keys(layers)?;
     let Some(place) = BackupLocation::of(layers, "backup-to")? else {
-        let rows = ALL.iter().filter(|row| matches!(row.target, Target::Backups));
+        let rows = ALL.iter().filter(|row| matches!(row.target, SettingOwner::Backups));
         // A file written by `--print-config` also lists the defaults, so ignore default values.
         let defaults = Layer::of_defaults(SERVE);
         // Allow stored values while backups are disabled. If they had to be reset, the next backup

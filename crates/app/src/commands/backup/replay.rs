@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate_backup::archive::{self, Gap, RebuiltState, ReplayResult, Target, exact_time};
 use quorate_client::progress;
-use quorate_offline::backup::Part;
+use quorate_offline::backup::ShardSummary;
 use serde_json::{Value, json};
 
 use super::place::{self, failed};
@@ -72,9 +72,9 @@ pub(super) fn restore(
 }
 
 /// Returns the final position of each shard as a JSON array and as a table.
-fn of_shards(shards: &[RebuiltState], parts: &[Part]) -> (Value, String) {
+fn of_shards(shards: &[RebuiltState], parts: &[ShardSummary]) -> (Value, String) {
     let (mut objects, mut rows) = (Vec::new(), Vec::new());
-    for ((built, Part { state, keys }), shard) in shards.iter().zip(parts).zip(1_u64..) {
+    for ((built, ShardSummary { state, keys }), shard) in shards.iter().zip(parts).zip(1_u64..) {
         objects.push(json!({
             "shard": shard, "replayed": built.entries, "index": state.index, "keys": keys,
             "last_write_ms": state.at_ms, "digest": format!("{:016x}", built.digest),

@@ -11,14 +11,14 @@ use quorate_client::progress;
 use quorate_client::shown::for_shell;
 use serde_json::{Value, json};
 
-use super::input::Input;
+use super::input::BackupInput;
 use super::place::failed;
 use crate::failure::Failure;
 use crate::output::table;
 use crate::settings::path;
 
 /// The ids of clusters, and how many shards each has.
-type Clusters = BTreeMap<String, u16>;
+type ShardsByCluster = BTreeMap<String, u16>;
 
 /// Treats a denied listing as empty, because an access policy that predates the archive may allow
 /// only the names of backups.
@@ -34,7 +34,7 @@ fn unless_forbidden<T: Default>(listed: io::Result<T>) -> Result<T, Failure> {
 
 fn of_all<'a>(
     destination: &dyn Destination,
-    clusters: &'a Clusters,
+    clusters: &'a ShardsByCluster,
 ) -> Result<Vec<(&'a str, RestorableSpan)>, Failure> {
     let mut all = Vec::new();
     for (cluster, shards) in clusters {
@@ -60,7 +60,7 @@ fn of_all<'a>(
 /// Returns the restorable time ranges of `clusters` as JSON.
 pub(super) fn as_json(
     destination: &dyn Destination,
-    clusters: &Clusters,
+    clusters: &ShardsByCluster,
 ) -> Result<Value, Failure> {
     let index = |point: RecoveryPoint| Some(point.index).filter(|index| *index > 0);
     let object = |(cluster, RestorableSpan { from, to })| {
@@ -75,7 +75,7 @@ pub(super) fn as_json(
 /// Prints the restorable time ranges of `clusters` as a table, or nothing if there are none.
 pub(super) fn show(
     destination: &dyn Destination,
-    clusters: &Clusters,
+    clusters: &ShardsByCluster,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let row = |(cluster, RestorableSpan { from, to }): (&str, RestorableSpan)| {
@@ -93,7 +93,7 @@ pub(super) fn show(
 
 /// Returns true if `backup` was chosen as the newest of a location whose archive continues after
 /// it. A backup that the user has named only causes a warning.
-pub(crate) fn is_outdated(backup: &Input) -> Result<bool, Failure> {
+pub(crate) fn is_outdated(backup: &BackupInput) -> Result<bool, Failure> {
     let Some(((destination, file), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref())
     else {
         // An explicitly named file must be restorable without access to the files next to it.
@@ -107,7 +107,7 @@ pub(crate) fn is_outdated(backup: &Input) -> Result<bool, Failure> {
 
 /// Returns the latest point reached by any cluster in the location of `backup`, if `backup` was
 /// selected as the newest.
-pub(super) fn end_beside(backup: &Input) -> Result<RecoveryPoint, Failure> {
+pub(super) fn end_beside(backup: &BackupInput) -> Result<RecoveryPoint, Failure> {
     match backup.stored.as_ref().filter(|_| backup.chosen.is_some()) {
         Some((destination, _)) => unless_forbidden(archive::end_of_all(&**destination)),
         None => Ok(RecoveryPoint::default()),
@@ -115,7 +115,7 @@ pub(super) fn end_beside(backup: &Input) -> Result<RecoveryPoint, Failure> {
 }
 
 /// Warns if the archive continues in the directory or prefix of a backup that was named.
-fn warn_about_named(backup: &Input) -> io::Result<()> {
+fn warn_about_named(backup: &BackupInput) -> io::Result<()> {
     let path = path::in_full(Path::new(&backup.name));
     let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
     let Some(bytes) = backup.bytes() else { return Ok(()) };

@@ -11,15 +11,15 @@ use std::time::Duration;
 use quorate_api::duration::{self, LONGEST};
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
-use quorate_backup::archive::{self, ArchiveError, BuiltCluster, Target};
+use quorate_backup::archive::{self, ArchiveError, RebuiltCluster, Target};
 use quorate_backup::{Destination, check_single_writer};
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::disk::DirLock;
 use quorate_offline::archive::ReplayState;
-use quorate_offline::backup::{BlockReader, Contents, Header, Part, RestoreError};
+use quorate_offline::backup::{BlockReader, Header, RestoreError, ShardSummary, TableOfContents};
 use quorate_offline::recover::Step;
 
-use super::input::Input;
+use super::input::BackupInput;
 use super::place::{self, BackupLocation, failed};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
@@ -240,7 +240,7 @@ pub(crate) fn progress() -> impl FnMut(Step) {
 /// # Errors
 /// The backup can't be read or is damaged, or `take` has failed.
 pub(crate) fn visit_backup(
-    backup: &Input,
+    backup: &BackupInput,
     scratch: TempStorage<'_>,
     take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
 ) -> Result<Header, Failure> {
@@ -270,7 +270,7 @@ pub(crate) fn visit(
     target: Target,
     scratch: TempStorage<'_>,
     take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
-) -> Result<BuiltCluster, Failure> {
+) -> Result<RebuiltCluster, Failure> {
     let (cluster, dir) = (cluster(layers, destination)?, EngineDir::new(scratch)?);
     let dir = dir.as_ref().map(EngineDir::path);
     require_one_writer(destination, &cluster)?;
@@ -320,8 +320,8 @@ fn warn_if_log_is_ahead(
 
 /// The state at a target, as a plain backup that only this process can read.
 pub(crate) struct ReplayedState {
-    pub(crate) built: BuiltCluster,
-    pub(crate) contents: Contents,
+    pub(crate) built: RebuiltCluster,
+    pub(crate) contents: TableOfContents,
     /// The serialized states of the Raft groups, one after another.
     file: fs::File,
 }
@@ -336,14 +336,14 @@ impl ReplayedState {
         scratch: TempStorage<'_>,
     ) -> Result<Self, Failure> {
         let mut file = unlinked_file(scratch.parent)?;
-        let mut contents = Contents::default();
+        let mut contents = TableOfContents::default();
         let mut write = |replay: &ReplayState| {
             let keyspace = replay.keyspace();
             if replay.shard() == ShardId::ROOT {
                 (contents.header, contents.versioned_keys) =
                     (replay.header(), keyspace.versioned().keys);
             } else {
-                contents.shards.push(Part::of(keyspace));
+                contents.shards.push(ShardSummary::of(keyspace));
             }
             replay.write_backup(&mut file)
         };

@@ -11,7 +11,7 @@ use quorate_offline::backup::{self, BackupError, CheckedBackup};
 use super::place::{self, failed};
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
-use crate::stop::Shutdown;
+use crate::stop::ShutdownFlag;
 
 /// The location of the S3 object to create.
 pub(super) struct Target {
@@ -42,7 +42,7 @@ impl Target {
     pub(super) fn upload(
         mut self,
         expected_bytes: u64,
-        stop: Shutdown,
+        stop: ShutdownFlag,
         fetch: impl FnOnce(&mut dyn Write) -> Result<CheckedBackup, Failure>,
     ) -> Result<CheckedBackup, Failure> {
         self.bucket.stop_when(move || stop.is_asked());

@@ -1,15 +1,15 @@
 //! Generates the table in `docs/reference/content.md`, and tests that the page is up to date.
 
-use quorate_cluster::content::{Content, Coverage};
+use quorate_cluster::content::{Content, ToolSupport};
 
 use super::{backup_coverage, command_that_shows, export, import};
 use crate::flags::page::check_section;
 
-fn cell(coverage: Coverage) -> String {
+fn cell(coverage: ToolSupport) -> String {
     match coverage {
-        Coverage::Included => "yes".to_owned(),
-        Coverage::WithFlag(flag) => format!("with `{flag}`"),
-        Coverage::Omitted => "no".to_owned(),
+        ToolSupport::Included => "yes".to_owned(),
+        ToolSupport::WithFlag(flag) => format!("with `{flag}`"),
+        ToolSupport::Omitted => "no".to_owned(),
     }
 }
 

@@ -40,11 +40,11 @@ struct Shell {
     /// True if HELLO has been sent on the connection.
     is_greeted: bool,
     is_raw: bool,
-    transaction: Transaction,
+    transaction: TransactionState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Transaction {
+enum TransactionState {
     None,
     Open,
     /// The connection broke during the transaction, so its remaining commands must not run.
@@ -65,7 +65,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         command.push(standard_input("--stdin requires a file or a pipe as standard input")?);
     }
     let (nodes, is_raw) = (tool::redis(&layers)?, layers.is_on("raw")?);
-    let mut shell = Shell { nodes, is_greeted: false, is_raw, transaction: Transaction::None };
+    let mut shell = Shell { nodes, is_greeted: false, is_raw, transaction: TransactionState::None };
     shell.connection()?;
     if !command.is_empty() {
         return match shell.run_words(&command, out)? {
@@ -136,7 +136,7 @@ fn print_raw(reply: &Value, out: &mut dyn Write) -> io::Result<()> {
 
 impl Shell {
     fn end(&self) -> Result<(), Failure> {
-        if self.transaction != Transaction::None {
+        if self.transaction != TransactionState::None {
             return Err(Failure::other(
                 "the input ends without EXEC: the transaction was not executed",
             ));
@@ -191,7 +191,7 @@ impl Shell {
 
     fn prompt(&mut self) -> String {
         let db = if self.nodes.db > 0 { format!("[{}]", self.nodes.db) } else { String::new() };
-        let transaction = if self.transaction == Transaction::None { "" } else { "(TX)" };
+        let transaction = if self.transaction == TransactionState::None { "" } else { "(TX)" };
         let connection = self.is_greeted.then(|| self.nodes.connection().ok()).flatten();
         format!("{}{db}{transaction}> ", connection.map_or("not connected", |it| &it.addr))
     }
@@ -233,9 +233,9 @@ impl Shell {
             Some((name, [what, ..])) if name == "client" && what.eq_ignore_ascii_case("reply") => {
                 Err(Failure::other("the shell waits for each reply, so it can't send CLIENT REPLY"))
             }
-            Some((name, _)) if self.transaction == Transaction::Lost => {
+            Some((name, _)) if self.transaction == TransactionState::Lost => {
                 if name == "exec" || name == "discard" {
-                    self.transaction = Transaction::None;
+                    self.transaction = TransactionState::None;
                 }
                 Err(Failure::other(
                     "the transaction was aborted because its connection was lost; the shell \
@@ -251,7 +251,7 @@ impl Shell {
         let listens =
             matches!(id, Some(Id::Subscribe | Id::Psubscribe | Id::Ssubscribe | Id::Monitor));
         if matches!(id, Some(Id::Exec | Id::Discard)) {
-            self.transaction = Transaction::None;
+            self.transaction = TransactionState::None;
         }
         let mut unsent = Some(encoded(words));
         let reply = loop {
@@ -274,10 +274,11 @@ impl Shell {
         };
         let is_ok = reply == Value::Simple("OK".to_owned());
         match (id, words.get(1)) {
-            (Some(Id::Multi), _) if is_ok => self.transaction = Transaction::Open,
+            (Some(Id::Multi), _) if is_ok => self.transaction = TransactionState::Open,
             (Some(Id::Reset), _) => {
                 // RESET has logged the connection out.
-                (self.nodes.db, self.transaction, self.is_greeted) = (0, Transaction::None, false);
+                (self.nodes.db, self.transaction, self.is_greeted) =
+                    (0, TransactionState::None, false);
                 self.nodes.leave();
             }
             (Some(Id::Select), Some(db)) if is_ok => {
@@ -294,8 +295,8 @@ impl Shell {
     fn broken(&mut self, why: &impl std::fmt::Display) -> Failure {
         self.nodes.leave();
         self.is_greeted = false;
-        if self.transaction == Transaction::Open {
-            self.transaction = Transaction::Lost;
+        if self.transaction == TransactionState::Open {
+            self.transaction = TransactionState::Lost;
         }
         Failure::other(format!(
             "{why}; the command may have taken effect. The MULTI, WATCH and AUTH state of this \

@@ -23,7 +23,7 @@ use crate::settings;
 use crate::settings::layers::Layers;
 
 /// A node's response to a request, which may be a refusal.
-type Answer<R> = Outcome<Result<<R as Request>::Response, Refusal>>;
+type NodeResponse<R> = Outcome<Result<<R as Request>::Response, Refusal>>;
 
 fn reply(value: Value) -> Reply {
     match value {
@@ -38,13 +38,13 @@ fn reply(value: Value) -> Reply {
 }
 
 /// Sends a read, and retries on the next node after a failure.
-pub(super) fn read<R: Request>(nodes: &mut Cluster, request: &R) -> Answer<R> {
+pub(super) fn read<R: Request>(nodes: &mut Cluster, request: &R) -> NodeResponse<R> {
     let value = nodes.read(&Vec::from_iter(request.args().as_args().iter_from(0)))?;
     Ok(R::parse(reply(value)))
 }
 
 /// Sends a write, which is never retried if it may have taken effect.
-fn write<R: Request>(nodes: &mut Cluster, request: &R) -> Answer<R> {
+fn write<R: Request>(nodes: &mut Cluster, request: &R) -> NodeResponse<R> {
     let value = nodes.write(&Vec::from_iter(request.args().as_args().iter_from(0)))?;
     Ok(R::parse(reply(value)))
 }
@@ -174,14 +174,14 @@ fn history(
 }
 
 /// The lease that a new key gets.
-pub(super) enum Lease {
+pub(super) enum LeaseChoice {
     /// An existing lease, or 0 for no lease.
     Given(i64),
     /// A new lease with this TTL in seconds.
     New(i64),
 }
 
-impl Lease {
+impl LeaseChoice {
     pub(super) fn of(layers: &Layers) -> Result<Self, Failure> {
         let [least, most] = [LEASE_SECONDS_MIN, LEASE_SECONDS_MAX]
             .map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
@@ -199,10 +199,10 @@ impl Lease {
 }
 
 /// Writes a key.
-pub(super) fn set(nodes: &mut Cluster, mut put: Put, lease: &Lease) -> Result<(), Failure> {
+pub(super) fn set(nodes: &mut Cluster, mut put: Put, lease: &LeaseChoice) -> Result<(), Failure> {
     put.lease = match *lease {
-        Lease::Given(id) => id,
-        Lease::New(ttl) => {
+        LeaseChoice::Given(id) => id,
+        LeaseChoice::New(ttl) => {
             let granted = write(nodes, &LeaseGrant { ttl, id: 0 }).map_err(Failure::from);
             let failed = |why| {
                 Failure::other(format!(
@@ -213,7 +213,7 @@ pub(super) fn set(nodes: &mut Cluster, mut put: Put, lease: &Lease) -> Result<()
         }
     };
     let answer = write(nodes, &put)?;
-    if answer.is_err() && matches!(lease, Lease::New(_)) {
+    if answer.is_err() && matches!(lease, LeaseChoice::New(_)) {
         // WITHIN without a pattern needs no permissions, and keeps the lease if the key was
         // attached after all. If the revocation fails, the lease eventually expires.
         drop(nodes.write(&[b"VKV.LEASE", b"REVOKE", put.lease.to_string().as_bytes(), b"WITHIN"]));

@@ -8,7 +8,7 @@
 
 use quorate_api::backup::Target;
 use quorate_client::halt::key_name;
-use quorate_rdb::{Entry, Key, Kind, Quoted, Version};
+use quorate_rdb::{Entry, KeyMeta, Kind, QuotedName, Version};
 use quorate_script::portable::ServerVersion::{self, Redis, Valkey};
 
 /// The releases that an export is for, in order.
@@ -28,7 +28,7 @@ const ALL: [ServerVersion; 12] = [
 ];
 
 #[derive(Debug, Default)]
-pub(super) struct Servers {
+pub(super) struct CompatibleServers {
     target: Target,
     /// A description of the servers that support the file's RDB version.
     by_version: &'static str,
@@ -40,7 +40,7 @@ pub(super) struct Servers {
     json_key: Option<String>,
 }
 
-impl Servers {
+impl CompatibleServers {
     pub(super) fn of(version: Version, target: Target) -> Self {
         let (by_version, range) = match version {
             Version::Valkey(_) => ("Valkey since 9", Valkey(9, 0)..=Valkey(9, 1)),
@@ -73,7 +73,7 @@ impl Servers {
 
     pub(super) fn library(&mut self, code: &[u8]) {
         let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        self.narrow(&format!("the library {}", Quoted(head)), |server| {
+        self.narrow(&format!("the library {}", QuotedName(head)), |server| {
             let why = server.refusal(code)?;
             Some(format!(
                 "{why}. Change the library with FUNCTION LOAD REPLACE, or remove it with FUNCTION \
@@ -82,7 +82,7 @@ impl Servers {
         });
     }
 
-    pub(super) fn key(&mut self, key: &Key) {
+    pub(super) fn key(&mut self, key: &KeyMeta) {
         // There is no wildcard, so that a new type must state which servers can load it.
         match key.kind {
             Kind::String | Kind::List | Kind::Set | Kind::Zset | Kind::Hash | Kind::Stream => {}
@@ -92,7 +92,7 @@ impl Servers {
         }
     }
 
-    pub(super) fn entries(&mut self, key: &Key, entries: &[Entry]) {
+    pub(super) fn entries(&mut self, key: &KeyMeta, entries: &[Entry]) {
         let Some(entry) = entries.iter().find(|entry| entry.has_disputed_length()) else { return };
         let is_for_old = self.target == Target::Redis7;
         self.narrow(&key_name(key.db, &key.name), |server| {

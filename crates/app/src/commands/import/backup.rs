@@ -11,14 +11,14 @@ use quorate_backup::archive::Target;
 use quorate_backup::s3::Location;
 use quorate_backup::{Destination as _, Directory, Keys, Name};
 use quorate_import::KeyFilter;
-use quorate_import::backup::{Mode, RestoreClient, RestoreCounts};
+use quorate_import::backup::{RestoreClient, RestoreCounts, RestoreMode};
 use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
 
 use self::omitted::OmittedData;
 pub(crate) use self::omitted::coverage;
-use crate::commands::backup::input::{ClusterChoice, Input};
+use crate::commands::backup::input::{BackupInput, ClusterChoice};
 use crate::commands::backup::state::{self, TempStorage};
 use crate::commands::backup::{show_warnings, spans};
 use crate::commands::destination::{STANDARD, within};
@@ -26,7 +26,7 @@ use crate::failure::Failure;
 use crate::output;
 use crate::settings::layers::{Layers, Source, SourcedValue};
 use crate::settings::{path, tool};
-use crate::stop::Shutdown;
+use crate::stop::ShutdownFlag;
 
 /// The number of leading bytes that suffice to identify a file's format.
 const START_BYTES: u64 = 64;
@@ -82,7 +82,7 @@ pub(super) fn is_source(layers: &Layers) -> Result<bool, Failure> {
     Ok(Keys::is_encrypted(&start) || !is_foreign)
 }
 
-fn mode(layers: &Layers) -> Result<Mode, Failure> {
+fn mode(layers: &Layers) -> Result<RestoreMode, Failure> {
     if let Some(given) =
         FOREIGN.iter().find_map(|it| layers.get(it).filter(|it| *it.source == Source::Flag))
     {
@@ -92,9 +92,9 @@ fn mode(layers: &Layers) -> Result<Mode, Failure> {
         )));
     }
     match (super::is_check(layers)?, layers.is_on("missing")?, layers.is_on("merge")?) {
-        (true, ..) => Ok(Mode::Check),
-        (_, true, false) => Ok(Mode::Missing),
-        (_, false, true) => Ok(Mode::Merge),
+        (true, ..) => Ok(RestoreMode::Check),
+        (_, true, false) => Ok(RestoreMode::Missing),
+        (_, false, true) => Ok(RestoreMode::Merge),
         _ => Err(Failure::usage(
             "SOURCE is a backup, so one of these flags is required: --check compares the backup's \
              keys with the cluster, --missing imports only the keys that the cluster does not \
@@ -104,7 +104,7 @@ fn mode(layers: &Layers) -> Result<Mode, Failure> {
 }
 
 /// A file whose reads fail once a signal has requested a shutdown.
-struct StoppableFile(fs::File, Shutdown);
+struct StoppableFile(fs::File, ShutdownFlag);
 
 impl Read for StoppableFile {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
@@ -138,7 +138,7 @@ fn write_backup(
     scratch: TempStorage<'_>,
     written: &mut RdbStream,
 ) -> Result<(String, Header), Failure> {
-    let input = Input::of(layers, "source", ClusterChoice::OfOneCluster)?;
+    let input = BackupInput::of(layers, "source", ClusterChoice::OfOneCluster)?;
     // The end of the archive is no safe default here, because it includes the mistake to undo.
     if spans::is_outdated(&input)? {
         return Err(Failure::other(format!(

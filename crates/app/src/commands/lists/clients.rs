@@ -12,7 +12,7 @@ use quorate_env::real::Executor;
 use quorate_resp::Value;
 use serde_json::json;
 
-use super::{Column, List, ListOptions, Row, client, members, plain};
+use super::{Column, ListOptions, MergedRows, Row, client, members, plain};
 use crate::failure::Failure;
 use crate::flags::CLIENTS;
 use crate::settings::layers::Layer;
@@ -55,9 +55,13 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let asking = async { Ok::<_, Failure>(members(&layers).await?.ask(&commands).await) };
     let answers = Executor::new()?.run(asking)?;
     if is_by_user {
-        return totals_by_user(List::of(answers, user_rows)?).show(&wanted, &USER_COLUMNS, out);
+        return totals_by_user(MergedRows::of(answers, user_rows)?).show(
+            &wanted,
+            &USER_COLUMNS,
+            out,
+        );
     }
-    let mut list = List::of(answers, rows)?;
+    let mut list = MergedRows::of(answers, rows)?;
     let Some(by) = wanted.by else {
         list.sort(["memory_bytes", "age_s"]);
         return list.show(&wanted, &COLUMNS, out);
@@ -115,7 +119,7 @@ fn user_rows<'a>(node: &str, replies: &'a [Value]) -> Result<Vec<Row>, &'a Value
 }
 
 /// Sums the rows of each user, and puts the users with the most write cost and buffers first.
-fn totals_by_user(mut list: List) -> List {
+fn totals_by_user(mut list: MergedRows) -> MergedRows {
     list.add_up("user", &["count", "memory_bytes", "write_cost", "write_wait_ms", "buffer_bytes"]);
     list.rows.sort_by_cached_key(|row| {
         let number = |field: &str| row[field].as_u64().unwrap_or_default();
@@ -155,7 +159,7 @@ mod tests {
             let replies = [Value::Int(1), Value::Bulk(clients.into()), Value::Bulk(info.into())];
             user_rows("n1", &replies).unwrap()
         });
-        let list = totals_by_user(List { rows: rows.collect(), unanswered: Vec::new() });
+        let list = totals_by_user(MergedRows { rows: rows.collect(), unanswered: Vec::new() });
         let cells = |row: &Row| json!(USER_COLUMNS.map(|(_, field, _)| &row[field]));
         assert_eq!(
             Vec::from_iter(list.rows.iter().map(cells)),

@@ -12,7 +12,7 @@ use quorate_env::real::Executor;
 use quorate_resp::Value;
 use serde_json::json;
 
-use super::{Column, List, ListOptions, Row, client, members, plain};
+use super::{Column, ListOptions, MergedRows, Row, client, members, plain};
 use crate::failure::Failure;
 use crate::flags::SLOWLOG;
 use crate::settings::layers::Layer;
@@ -42,7 +42,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let order = layers.parse("sort", |text| settings::choice(text, &ORDERS))?;
     let commands: [&[&str]; 1] = [&["SLOWLOG", "GET", "-1", "WITHEXECUTION"]];
     let asking = async { Ok::<_, Failure>(members(&layers).await?.ask(&commands).await) };
-    let mut list = List::of(Executor::new()?.run(asking)?, rows)?;
+    let mut list = MergedRows::of(Executor::new()?.run(asking)?, rows)?;
     let heading = wanted.by.unwrap_or_default().to_uppercase();
     let columns: Vec<Column<'_>> = if let Some(by) = wanted.by {
         list.add_up(by, &TIMES.map(|(_, field, _)| field));

@@ -1,7 +1,7 @@
 //! Describes the effects of `quorate member remove` and `replace` before they run.
 
 use quorate_api::shards::name_groups;
-use quorate_client::http::{Server, operations};
+use quorate_client::http::{NodeEndpoint, operations};
 use quorate_cluster::documents::members::{Member, Membership};
 use quorate_env::Env;
 
@@ -13,7 +13,7 @@ use crate::settings::layers::Layers;
 /// address of the node that replaces the member.
 pub(super) async fn of(
     env: &Env,
-    server: &Server,
+    server: &NodeEndpoint,
     layers: &Layers,
     successor: Option<&str>,
 ) -> Result<Vec<String>, Failure> {

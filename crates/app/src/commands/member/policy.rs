@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use quorate_api::MemberPolicy;
-use quorate_client::http::{Response, Server, operations};
+use quorate_client::http::{NodeEndpoint, Response, operations};
 use quorate_cluster::documents::members::Membership;
 use quorate_cluster::documents::policy::PolicyView;
 use quorate_env::Env;
@@ -46,7 +46,7 @@ fn with_flags(mut policy: MemberPolicy, layers: &Layers) -> Result<MemberPolicy,
 }
 
 pub(super) async fn run(
-    (env, server): (&Env, &Server),
+    (env, server): (&Env, &NodeEndpoint),
     layers: &Layers,
     (advice, output): (&ConnectionFlags, Output),
     out: &mut dyn Write,

@@ -4,7 +4,7 @@
 use quorate_api::duration;
 use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::versioned::first;
-use quorate_client::http::{RequestError, Response, Server, operations};
+use quorate_client::http::{NodeEndpoint, RequestError, Response, operations};
 use quorate_client::progress::{self, Progress};
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::members::Member;
@@ -16,7 +16,7 @@ use crate::commands::shard::changes::{Poller, READ_TIMEOUT};
 use crate::failure::Failure;
 
 /// Reads the list of shards.
-pub(super) async fn list(env: &Env, server: &Server) -> Result<ShardList, RequestError> {
+pub(super) async fn list(env: &Env, server: &NodeEndpoint) -> Result<ShardList, RequestError> {
     list_in(server.call(env, &operations::shards()).await)
 }
 
@@ -29,7 +29,7 @@ fn list_in(result: Result<Response<ShardList>, RequestError>) -> Result<ShardLis
 }
 
 /// Returns true if the command must wait for the shards to apply its change.
-pub(super) async fn must_wait(env: &Env, server: &Server) -> Result<bool, Failure> {
+pub(super) async fn must_wait(env: &Env, server: &NodeEndpoint) -> Result<bool, Failure> {
     match list(env, server).await {
         // Changing the members does not require the permission to list the shards.
         Err(error) if error.has_status(403) => {

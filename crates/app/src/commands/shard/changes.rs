@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_api::shards::ShardMap;
 use quorate_api::{duration, size};
-use quorate_client::http::{Cluster, Operation, RequestError, Response, Server, operations};
+use quorate_client::http::{Cluster, NodeEndpoint, Operation, RequestError, Response, operations};
 use quorate_client::progress::{self, Progress};
-use quorate_client::{Nodes, shown};
+use quorate_client::{FailoverList, shown};
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::members::Membership;
 use quorate_env::Env;
@@ -26,14 +26,14 @@ const ANSWERED: Duration = Duration::from_secs(40);
 /// Polls the cluster through the specified node, and fails over to the other members.
 pub(crate) struct Poller<'a> {
     pub(crate) env: &'a Env,
-    pub(crate) server: &'a Server,
+    pub(crate) server: &'a NodeEndpoint,
     pub(crate) others: Vec<String>,
 }
 
 impl Poller<'_> {
-    fn nodes(&self) -> Nodes {
+    fn nodes(&self) -> FailoverList {
         let others = self.others.iter().filter(|addr| **addr != self.server.addr);
-        Nodes::new(std::iter::once(&self.server.addr).chain(others).cloned().collect())
+        FailoverList::new(std::iter::once(&self.server.addr).chain(others).cloned().collect())
     }
 
     /// Returns a connection that fails over between the known members.
@@ -45,7 +45,7 @@ impl Poller<'_> {
     /// for example during an election.
     pub(crate) async fn view<T: DeserializeOwned>(&self, operation: &Operation<T>) -> Option<T> {
         let visit = async |addr: &str| {
-            let server = Server { addr: addr.to_owned(), login: self.server.login.clone() };
+            let server = NodeEndpoint { addr: addr.to_owned(), login: self.server.login.clone() };
             let response = server.call_within(self.env, operation, READ_TIMEOUT).await;
             response.map(|response| response.document).map_err(|error| error.to_string()).into()
         };

@@ -6,7 +6,7 @@ use quorate_client::http::operations::{self, GrowRequest};
 use quorate_cluster::NEVER_MERGED;
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::plan::Plan;
-use quorate_cluster::plan::Change;
+use quorate_cluster::plan::NamespaceChange;
 use serde_json::json;
 
 use super::changes::{Poller, plain, shard_map};
@@ -88,7 +88,7 @@ impl<'a> Request<'a> {
         ];
         lines.extend(notes.into_iter().flatten().map(str::to_owned));
         if namespace.is_none() || spreads {
-            let check = operations::check_split(duration, Change { prefixes, spreads });
+            let check = operations::check_split(duration, NamespaceChange { prefixes, spreads });
             let found = traffic::watch(watch.env, watch.server, &check, duration).await;
             lines.extend(judge(found.map(|response| response.document), force)?);
         }

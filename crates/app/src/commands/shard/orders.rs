@@ -8,7 +8,7 @@ use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::slot::slot;
 use quorate_client::http::operations::{self, GrowRequest};
-use quorate_client::http::{EmptyResponse, Operation, Server};
+use quorate_client::http::{EmptyResponse, NodeEndpoint, Operation};
 use quorate_client::progress;
 use quorate_cluster::documents::changes::{Changes, Move};
 use quorate_cluster::documents::shards::Shard;
@@ -22,7 +22,7 @@ use super::namespaces::Request;
 use crate::commands::prefixes::PrefixArgs;
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
+use crate::flags::table::CommandSpec;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, tls, tool};
@@ -101,7 +101,7 @@ fn order(layers: &Layers) -> Result<LayoutChange, Failure> {
 /// # Errors
 /// The flags are invalid, the cluster rejects the operation, or the operation does not finish.
 pub(crate) fn run(
-    table: &'static CommandTable,
+    table: &'static CommandSpec,
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -114,7 +114,8 @@ pub(crate) fn run(
     }
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
     executor.run(async {
-        let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
+        let server =
+            NodeEndpoint::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
         let before = server.call(&env, &operations::changes()).await?.document;
         let mut watch = Poller { env: &env, server: &server, others: addrs.clone() };
         watch.members().await;

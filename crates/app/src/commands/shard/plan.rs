@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::time::Duration;
 
-use quorate_client::http::{Server, operations};
+use quorate_client::http::{NodeEndpoint, operations};
 use quorate_cluster::documents::plan::Plan;
-use quorate_cluster::plan::Selection;
+use quorate_cluster::plan::ProposalFilter;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 
@@ -25,10 +25,12 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(&TABLE, flags, Protocol::Http)?;
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let duration = traffic::duration(&layers)?;
-    let selection = if layers.is_on("all")? { Selection::All } else { Selection::Helpful };
+    let selection =
+        if layers.is_on("all")? { ProposalFilter::All } else { ProposalFilter::Helpful };
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
     let response = executor.run(async {
-        let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
+        let server =
+            NodeEndpoint::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
         traffic::watch(&env, &server, &operations::plan_splits(duration, selection), duration).await
     })?;
     if output == Output::Json {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_api::duration::{MILLISECOND, SECOND, parse, show};
-use quorate_client::http::{Operation, Response, Server};
+use quorate_client::http::{NodeEndpoint, Operation, Response};
 use quorate_client::progress;
-use quorate_cluster::documents::plan::{Plan, Unwatched};
+use quorate_cluster::documents::plan::{Plan, UnobservedNode};
 use quorate_cluster::plan::WATCH_MAX;
 use quorate_env::Env;
 
@@ -28,7 +28,7 @@ pub(super) fn duration(layers: &Layers) -> Result<Duration, Failure> {
 /// A node could not be watched.
 pub(super) async fn watch(
     env: &Env,
-    server: &Server,
+    server: &NodeEndpoint,
     operation: &Operation<Plan>,
     duration: Duration,
 ) -> Result<Response<Plan>, Failure> {
@@ -38,9 +38,10 @@ pub(super) async fn watch(
     Ok(response)
 }
 
-fn require_all_nodes(unwatched: &[Unwatched]) -> Result<(), Failure> {
-    let describe =
-        |it: &Unwatched| format!("{} could not be watched: {}", plain(&it.node), plain(&it.reason));
+fn require_all_nodes(unwatched: &[UnobservedNode]) -> Result<(), Failure> {
+    let describe = |it: &UnobservedNode| {
+        format!("{} could not be watched: {}", plain(&it.node), plain(&it.reason))
+    };
     let missing = Vec::from_iter(unwatched.iter().map(describe));
     if missing.is_empty() {
         return Ok(());
@@ -59,7 +60,8 @@ mod tests {
     /// By default, a replaced voter stays a member forever, so retrying alone would never help.
     #[test]
     fn an_incomplete_watch_says_what_to_do_about_a_lost_member() {
-        let lost = Unwatched { node: "n1".to_owned(), reason: "it is unreachable.".to_owned() };
+        let lost =
+            UnobservedNode { node: "n1".to_owned(), reason: "it is unreachable.".to_owned() };
         let result = require_all_nodes(&[lost]);
         assert!(matches!(result, Err(Failure::Other(it)) if it.contains("quorate member remove")));
     }

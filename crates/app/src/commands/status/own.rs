@@ -2,11 +2,11 @@
 //! version, memory usage and free disk space.
 
 use quorate_api::size;
-use quorate_client::members::{MemberResponse, Members, QueryResult};
+use quorate_client::members::{MemberConnections, MemberResponse, QueryResult};
 use quorate_client::redis::connection::{Info, text};
 use quorate_client::report::Report;
 
-/// The column headings for [`Row::cells`].
+/// The column headings for [`MemberRow::cells`].
 pub(crate) const HEADINGS: [&str; 4] = ["ENGINE", "VERSION", "MEMORY", "DISK-FREE"];
 
 /// The status that a member reports about itself.
@@ -20,7 +20,7 @@ pub(crate) struct SelfReport {
 
 /// The result of querying one member.
 #[derive(Debug)]
-pub(crate) struct Row {
+pub(crate) struct MemberRow {
     pub(crate) id: String,
     pub(crate) addr: String,
     /// The member's status, or the reason why the query failed.
@@ -31,18 +31,21 @@ pub(crate) struct Row {
 ///
 /// # Errors
 /// No member has that name.
-pub(crate) async fn ask(members: &mut Members, only: Option<&str>) -> Result<Vec<Row>, String> {
+pub(crate) async fn ask(
+    members: &mut MemberConnections,
+    only: Option<&str>,
+) -> Result<Vec<MemberRow>, String> {
     only.map_or(Ok(()), |name| members.keep_only(name))?;
     let own = |MemberResponse { report, replies }| {
         let info = Info(replies.first().and_then(text).unwrap_or_default());
         let engine = info.get("engine").unwrap_or("-").to_owned();
         SelfReport { report, engine, disk_free_bytes: info.number("disk_free_bytes") }
     };
-    let row = |QueryResult { id, addr, answer }| Row { id, addr, own: answer.map(own) };
+    let row = |QueryResult { id, addr, answer }| MemberRow { id, addr, own: answer.map(own) };
     Ok(members.ask(&[&["INFO", "memory", "metrics"]]).await.into_iter().map(row).collect())
 }
 
-impl Row {
+impl MemberRow {
     pub(crate) fn report(&self) -> Option<&Report> {
         self.own.as_ref().ok().map(|own| &own.report)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_client::members::{Members, QueryResult};
+use quorate_client::members::{MemberConnections, QueryResult};
 use quorate_client::redis::unexpected;
 use quorate_env::real::Executor;
 use quorate_resp::Value;
@@ -17,8 +17,9 @@ use crate::settings::{tls, tool};
 pub(super) fn on_all_members(layers: &Layers, name: &str) -> Result<(), Failure> {
     let answers = Executor::new()?.run(async {
         let (env, addrs, login) = (tls::env(layers)?, tool::addrs(layers)?, tool::login(layers)?);
-        let mut members =
-            Members::find(&env, &addrs, login.as_ref()).await.map_err(|why| incomplete(&why))?;
+        let mut members = MemberConnections::find(&env, &addrs, login.as_ref())
+            .await
+            .map_err(|why| incomplete(&why))?;
         // A read makes each member apply the change before the user's clients can reconnect.
         let mut answers = members.ask(&[&["DBSIZE"]]).await;
         answers.extend(members.ask(&[&["CLIENT", "KILL", "USER", name]]).await);

@@ -3,7 +3,7 @@
 use quorate_api::glob;
 
 /// The command rules of the presets in one version of Quorate.
-struct Definition {
+struct PresetRules {
     application: &'static str,
     /// Added to `application` if the user is restricted to key prefixes.
     within_prefix: &'static str,
@@ -23,7 +23,7 @@ struct Definition {
 /// `shared_channels` has the channels on which the server publishes: notifications, which name only
 /// readable keys, invalidations, and Sentinel's events. PSUBSCRIBE needs a rule with exactly its
 /// pattern, so the list ends with the patterns of node-redis' Sentinel client.
-const CURRENT: Definition = Definition {
+const CURRENT: PresetRules = PresetRules {
     application: "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves \
                   +client|list +module|list +@versioned -vkv.import",
     within_prefix: " -flushdb -function|load -function|delete -function|flush -function|restore \
@@ -40,11 +40,11 @@ const CURRENT: Definition = Definition {
 
 /// The definitions of earlier releases. A cluster stores only a user's rules, so the users that
 /// these releases have created are recognized by these exact texts.
-const EARLIER: [Definition; 2] = [
+const EARLIER: [PresetRules; 2] = [
     // 0.6.0
-    Definition { shared_channels: None, ..CURRENT },
+    PresetRules { shared_channels: None, ..CURRENT },
     // 0.5.0
-    Definition {
+    PresetRules {
         application: "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves \
                       +client|list +@versioned -vkv.import",
         within_prefix: " -flushdb -function|load -function|delete -function|flush \
@@ -80,7 +80,7 @@ impl Preset {
         definitions.any(|definition| self.rules_in(definition, patterns) == rules)
     }
 
-    fn rules_in(self, definition: &Definition, patterns: &[String]) -> String {
+    fn rules_in(self, definition: &PresetRules, patterns: &[String]) -> String {
         let (access, commands, denied) = match self {
             Self::Application if patterns == ["*"] => ("~", definition.application, ""),
             Self::Application => ("~", definition.application, definition.within_prefix),
@@ -241,7 +241,7 @@ mod tests {
         let list = list.replace("\" +\"", "").replace(": \"", ":\"");
         let mut expected = String::new();
         for definition in [&CURRENT].into_iter().chain(&EARLIER) {
-            let Definition { application, within_prefix, reader, shared_channels } = definition;
+            let PresetRules { application, within_prefix, reader, shared_channels } = definition;
             let channels = shared_channels.unwrap_or_default();
             expected.push_str(&format!(
                 "{{application:{application:?},withinPrefix:{within_prefix:?},reader:{reader:?},\

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_api::versioned::first;
 use quorate_client::http::Cluster;
-use quorate_client::http::{self, Server};
+use quorate_client::http::{self, NodeEndpoint};
 use quorate_client::progress;
 use quorate_client::shown;
 use quorate_env::Stream;
@@ -155,7 +155,7 @@ impl Watch<'_> {
     async fn on(
         &mut self,
         cluster: &Cluster,
-        server: &Server,
+        server: &NodeEndpoint,
     ) -> Result<std::convert::Infallible, EndReason> {
         let from = self.from.map(|from| format!("&from={from}")).unwrap_or_default();
         // HTTP/1.0 delivers the events without chunked transfer encoding.

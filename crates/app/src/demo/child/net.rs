@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use super::LINK_DELAY;
-use crate::demo::pipe::Orders;
+use crate::demo::pipe::ControlMessage;
 
 /// How often a waiting connection rechecks the injected faults.
 const RECHECK: Duration = Duration::from_millis(50);
@@ -27,7 +27,7 @@ const DELAYED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 pub(super) struct FaultyNet {
     pub(super) real: Arc<dyn Net>,
-    pub(super) orders: watch::Receiver<Orders>,
+    pub(super) orders: watch::Receiver<ControlMessage>,
 }
 
 impl Net for FaultyNet {
@@ -67,7 +67,7 @@ impl Net for FaultyNet {
 struct Link {
     real: Box<dyn Stream>,
     addr: String,
-    orders: watch::Receiver<Orders>,
+    orders: watch::Receiver<ControlMessage>,
     /// The delayed writes, each with the time at which it was made.
     delayed: VecDeque<(Instant, Vec<u8>)>,
     delayed_bytes: usize,
@@ -77,7 +77,7 @@ struct Link {
 }
 
 impl Link {
-    fn new(real: Box<dyn Stream>, addr: String, orders: watch::Receiver<Orders>) -> Self {
+    fn new(real: Box<dyn Stream>, addr: String, orders: watch::Receiver<ControlMessage>) -> Self {
         let timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         let delayed = VecDeque::new();
         Self { real, addr, orders, delayed, delayed_bytes: 0, timer, has_gap: false }
@@ -204,8 +204,8 @@ mod tests {
     use super::*;
 
     /// Returns the fault controls, and the connecting and accepting ends of a connection.
-    async fn connection() -> (watch::Sender<Orders>, Box<dyn Stream>, Box<dyn Stream>) {
-        let (sender, orders) = watch::channel(Orders::default());
+    async fn connection() -> (watch::Sender<ControlMessage>, Box<dyn Stream>, Box<dyn Stream>) {
+        let (sender, orders) = watch::channel(ControlMessage::default());
         let net = FaultyNet { real: quorate_env::real::env().net, orders };
         let mut listener = net.listen("127.0.0.1:0").unwrap();
         let dialler = net.connect(&listener.local_addr()).await.unwrap();
@@ -219,7 +219,7 @@ mod tests {
             dialler.write_all(b"before").await.unwrap();
             orders.send_modify(|orders| orders.unreachable = vec![dialler.peer_addr()]);
             dialler.write_all(b"during").await.unwrap();
-            orders.send_replace(Orders::default());
+            orders.send_replace(ControlMessage::default());
             assert!(dialler.write_all(b"after").await.is_err());
             drop(dialler);
             let mut arrived = String::new();
@@ -234,7 +234,7 @@ mod tests {
             let (orders, mut dialler, mut acceptor) = connection().await;
             orders.send_modify(|orders| orders.is_slow = true);
             dialler.write_all(b"slow ").await.unwrap();
-            orders.send_replace(Orders::default());
+            orders.send_replace(ControlMessage::default());
             dialler.write_all(b"fast").await.unwrap();
             dialler.shutdown().await.unwrap();
             let mut arrived = String::new();

@@ -26,7 +26,7 @@ struct Directives {
 
 /// How far a run of Quorate gets with its save.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Save {
+enum SaveOutcome {
     Skipped,
     KilledBeforeRename(FileKind),
     KilledAfterRename(FileKind),
@@ -42,7 +42,7 @@ enum Step {
     },
     Quorate {
         may_import: bool,
-        save: Save,
+        save: SaveOutcome,
     },
     /// Restores one of the earlier RDB files.
     Restore(usize),
@@ -55,9 +55,9 @@ enum Step {
 fn steps() -> impl Strategy<Value = (Directives, Step)> {
     let directives = (prop::bool::weighted(0.1), any::<bool>())
         .prop_map(|(is_second, is_append_only)| Directives { is_second, is_append_only });
-    let mut saves = vec![Save::Skipped, Save::Complete, Save::Complete];
+    let mut saves = vec![SaveOutcome::Skipped, SaveOutcome::Complete, SaveOutcome::Complete];
     for kind in [FileKind::AppendOnly, FileKind::Dump] {
-        saves.extend([Save::KilledBeforeRename(kind), Save::KilledAfterRename(kind)]);
+        saves.extend([SaveOutcome::KilledBeforeRename(kind), SaveOutcome::KilledAfterRename(kind)]);
     }
     let step = prop_oneof![
         3 => any::<[bool; 2]>().prop_map(|[saves, uses_directory]| Step::Redis { saves, uses_directory }),
@@ -73,7 +73,7 @@ fn steps() -> impl Strategy<Value = (Directives, Step)> {
 }
 
 /// What the data directory contains, and what the node has seen.
-struct Node {
+struct NodeModel {
     is_second: bool,
     writes: Writes,
     /// The writes of an RDB file that Redis, too, would have ignored at the node's first start.
@@ -86,7 +86,7 @@ struct Node {
 
 struct History {
     dir: TempDir,
-    node: Option<Node>,
+    node: Option<NodeModel>,
     backups: Vec<Vec<u8>>,
 }
 
@@ -219,7 +219,7 @@ impl History {
     }
 
     /// Executes `plan`, and checks that the node ignores no data.
-    fn start(&mut self, files: &DataFiles, directives: Directives, plan: &StartPlan) -> Node {
+    fn start(&mut self, files: &DataFiles, directives: Directives, plan: &StartPlan) -> NodeModel {
         let dump = contents(&files.dump());
         let node = if let Some(node) = self.node.take() {
             assert_eq!(plan.import, None, "a node has imported twice");
@@ -233,7 +233,7 @@ impl History {
             assert_eq!(writes, loaded_by_redis(files));
             let ignored = &writes_in(&files.dump()) - &writes;
             assert!(ignored.is_empty() || dump.starts_with(REDIS_HEADER), "a save was ignored");
-            Node { is_second: directives.is_second, writes, ignored, dump, replaced: None }
+            NodeModel { is_second: directives.is_second, writes, ignored, dump, replaced: None }
         };
         let is_complete = loaded_by_redis(files).is_subset(&(&node.writes | &node.ignored));
         assert!(is_complete, "Redis would serve a write that the node lacks");
@@ -244,36 +244,36 @@ impl History {
 
 /// Adds `write` to `node`, and saves. Checks that the save destroys no file of Redis, and that
 /// Redis would load all writes after a complete save.
-fn run(files: &DataFiles, mut node: Node, write: usize, save: Save) -> Node {
+fn run(files: &DataFiles, mut node: NodeModel, write: usize, save: SaveOutcome) -> NodeModel {
     node.writes.insert(write);
     let (old, new) = (contents(&files.dump()), encode(QUORATE_HEADER, &node.writes));
     let sources = files.kinds().filter_map(|kind| files.locate(kind).unwrap());
     let parts = sources.flat_map(|source| files.loaded_files(&source).unwrap());
     let mut originals = Vec::from_iter(parts.map(|part| contents(&part)));
     originals.retain(|bytes| !bytes.is_empty() && !bytes.starts_with(QUORATE_HEADER));
-    if save == Save::Complete {
+    if save == SaveOutcome::Complete {
         files.save(export(&[&new, b""])).unwrap();
         assert_eq!(loaded_by_redis(files), node.writes, "a return to Redis would lose writes");
-    } else if save != Save::Skipped {
+    } else if save != SaveOutcome::Skipped {
         save_until_killed(files, &new, save);
     }
     for original in originals {
         assert!(has_file_with(&files.dir, &original), "a file of Redis was destroyed");
     }
     node.dump = contents(&files.dump());
-    node.replaced = (save == Save::KilledAfterRename(FileKind::Dump)).then_some(old);
+    node.replaced = (save == SaveOutcome::KilledAfterRename(FileKind::Dump)).then_some(old);
     node
 }
 
-fn save_until_killed(files: &DataFiles, bytes: &[u8], save: Save) {
+fn save_until_killed(files: &DataFiles, bytes: &[u8], save: SaveOutcome) {
     let export = files.dir.join("partial");
     fs::write(&export, bytes).unwrap();
     for kind in files.kinds() {
         match save {
-            Save::KilledBeforeRename(last) if last == kind => {
+            SaveOutcome::KilledBeforeRename(last) if last == kind => {
                 return drop(files.prepare_replacement(kind, &export).unwrap());
             }
-            Save::KilledAfterRename(last) if last == kind => {
+            SaveOutcome::KilledAfterRename(last) if last == kind => {
                 let replacement = files.prepare_replacement(kind, &export).unwrap();
                 return fs::rename(replacement.partial, replacement.target).unwrap();
             }

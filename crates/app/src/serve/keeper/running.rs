@@ -8,13 +8,13 @@ use quorate::{Env, Server};
 use quorate_api::settings::{MAX_CONNECTIONS, MAX_MEMORY};
 use quorate_api::status::Role;
 use quorate_api::{Api, size};
-use quorate_backup::{Plan, ScheduleRunner};
+use quorate_backup::{Plan, SchedulerHandle};
 use quorate_env::real::memory;
 use quorate_node::Node;
 
 use crate::flags::SERVE;
 use crate::serve::logging::SetFilterFn;
-use crate::settings::live::{self, Effect};
+use crate::settings::live::{self, LiveUpdate};
 
 /// A running node.
 pub(crate) struct RunningNode {
@@ -27,7 +27,7 @@ pub(crate) struct RunningNode {
     pub(super) resp: Rc<quorate_resp::PerThreadServer>,
     pub(super) http: Arc<quorate_http::Server>,
     refilter: SetFilterFn,
-    backups: ScheduleRunner,
+    backups: SchedulerHandle,
     /// The values of CONFIG at the start.
     defaults: BTreeMap<String, String>,
     /// The values that CONFIG has, unless a client has sent CONFIG SET.
@@ -39,7 +39,7 @@ impl RunningNode {
         env: &Env,
         server: &Server,
         refilter: SetFilterFn,
-        backups: ScheduleRunner,
+        backups: SchedulerHandle,
     ) -> Self {
         let (node, (resp, http)) = (server.node().clone(), server.front_ends());
         let defaults = resp.own_settings();
@@ -69,15 +69,15 @@ impl RunningNode {
     }
 
     /// Rejects a change that this member can't apply, even if other members can.
-    pub(super) fn check(&self, effect: &Effect, is_forced: bool) -> Result<(), String> {
+    pub(super) fn check(&self, effect: &LiveUpdate, is_forced: bool) -> Result<(), String> {
         let status = self.api.status();
         let used = status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes);
         let is_lower = |bytes| status.max_memory_bytes == 0 || bytes < status.max_memory_bytes;
         match *effect {
-            Effect::Connections(connections) => self.resp.check_connections_max(connections),
-            Effect::Memory(_) if is_forced || self.is_on_disk() => Ok(()),
+            LiveUpdate::Connections(connections) => self.resp.check_connections_max(connections),
+            LiveUpdate::Memory(_) if is_forced || self.is_on_disk() => Ok(()),
             // A typo such as `4mb` for `4gb` would empty a cache.
-            Effect::Memory(bytes) if bytes < used && is_lower(bytes) => Err(format!(
+            LiveUpdate::Memory(bytes) if bytes < used && is_lower(bytes) => Err(format!(
                 "the data already uses {}, so a max-memory of {} means that {}. To lower the \
                  limit anyway, add --force",
                 size::rounded(used),
@@ -103,23 +103,25 @@ impl RunningNode {
     }
 
     /// Puts a setting into force.
-    pub(super) fn apply(&mut self, effect: Effect) -> Result<(), String> {
+    pub(super) fn apply(&mut self, effect: LiveUpdate) -> Result<(), String> {
         match effect {
-            Effect::Memory(bytes) => {
+            LiveUpdate::Memory(bytes) => {
                 self.node.change_settings(|live| live.max_memory_bytes = bytes);
                 self.record_applied(MAX_MEMORY.config_name());
             }
-            Effect::Node(definition, field, number) => {
+            LiveUpdate::Node(definition, field, number) => {
                 self.node.change_settings(|live| (field.set)(live, number));
                 self.record_applied(definition.config_name());
             }
-            Effect::Connections(connections) => {
+            LiveUpdate::Connections(connections) => {
                 self.resp.check_connections_max(connections)?;
                 self.resp.set_connections_max(connections);
                 self.record_applied(MAX_CONNECTIONS.config_name());
             }
-            Effect::Log(filter) => (self.refilter)(*filter).map_err(|error| error.to_string())?,
-            Effect::Backups(plan) => {
+            LiveUpdate::Log(filter) => {
+                (self.refilter)(*filter).map_err(|error| error.to_string())?;
+            }
+            LiveUpdate::Backups(plan) => {
                 let schedule = plan.as_ref().map(Plan::schedule);
                 self.backups.follow(plan).map_err(|error| error.to_string())?;
                 self.node.set_backups(schedule);

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quorate_api::audit::{Category, Outcome, Record};
 use quorate_http::settings::ChangeRequest;
-use quorate_node::cluster_settings::{MAX_MEMORY, Publication, Update, VALUE_BYTES_MAX};
+use quorate_node::cluster_settings::{MAX_MEMORY, PublishedSettings, Update, VALUE_BYTES_MAX};
 
-use super::{Origin, SettingsTask};
+use super::{ChangeOrigin, SettingsTask};
 use crate::settings::cluster_wide::BEFORE_JOINING;
 
 /// How far a request may advance the version: a century in milliseconds. That tolerates a wrong
@@ -61,7 +61,7 @@ impl SettingsTask {
 
     pub(super) fn publish(&self) {
         let cluster_wide = &self.sources.cluster_wide;
-        self.running.node.publish_settings(Publication {
+        self.running.node.publish_settings(PublishedSettings {
             updates: cluster_wide.published(),
             // The data may have outgrown the limit of a member that refuses the update.
             limit_version: cluster_wide.applied_version(MAX_MEMORY),
@@ -111,7 +111,7 @@ impl SettingsTask {
             Some(value) => format!("config set {name} {value}"),
             None => format!("config reset {name}"),
         };
-        let applied = self.apply(&changing, Origin::Member).await;
+        let applied = self.apply(&changing, ChangeOrigin::Member).await;
         let mut outcome = applied
             .map_err(|why| format!("the cluster-wide `{command}` is not applied here: {why}"));
         if outcome.is_ok() && name == MAX_MEMORY {

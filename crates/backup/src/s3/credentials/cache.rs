@@ -15,13 +15,13 @@ use crate::s3::profile::Section;
 const MARGIN: SignedDuration = SignedDuration::from_mins(5);
 
 /// Credentials as a program or a server returns them.
-pub(super) struct IssuedKeys {
+pub(super) struct IssuedCredentials {
     keys: Keys,
     /// `None` if the keys are used until the server refuses them.
     expires: Option<Timestamp>,
 }
 
-impl IssuedKeys {
+impl IssuedCredentials {
     /// Returns `None` if `section` has no access key.
     pub(super) fn of(section: &Section) -> Result<Option<Self>, &'static str> {
         let expires = section.get("Expiration").and_then(|text| text.parse::<Timestamp>().ok());
@@ -37,13 +37,13 @@ struct Entry {
 
 /// The most recently issued credentials.
 #[derive(Default)]
-pub(super) struct KeyCache {
+pub(super) struct CredentialCache {
     entry: Mutex<Option<Entry>>,
     /// The delay after a renewal that failed or returned expired credentials.
     retry_delay: SignedDuration,
 }
 
-impl KeyCache {
+impl CredentialCache {
     pub(super) fn with_retry_delay(retry_delay: SignedDuration) -> Self {
         Self { entry: Mutex::default(), retry_delay }
     }
@@ -62,7 +62,7 @@ impl KeyCache {
         &self,
         issuer: &str,
         clock: impl Fn() -> Timestamp,
-        fetch: impl FnOnce() -> Result<IssuedKeys, String>,
+        fetch: impl FnOnce() -> Result<IssuedCredentials, String>,
     ) -> Result<Keys, String> {
         let mut entry = self.entry();
         let previous = entry.as_ref().filter(|it| it.issuer == issuer);
@@ -70,7 +70,7 @@ impl KeyCache {
             return Ok(fresh.keys.clone());
         }
         let (keys, renew_at) = match (fetch(), previous) {
-            (Ok(IssuedKeys { keys, expires }), _) => {
+            (Ok(IssuedCredentials { keys, expires }), _) => {
                 (keys, expires.map(|at| self.renewal_time(at, clock())))
             }
             (Err(why), Some(previous)) => {

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
-use super::cache::IssuedKeys;
+use super::cache::IssuedCredentials;
 use crate::s3::profile::{self, DEFAULT, Sections};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -15,12 +15,13 @@ const LOOKED_AT_EVERY: Duration = Duration::from_millis(10);
 
 /// Runs `command`, and parses its credentials. An error message is a predicate whose subject is the
 /// program, such as "prints nothing".
-pub(super) fn fetch(command: &str) -> Result<IssuedKeys, String> {
+pub(super) fn fetch(command: &str) -> Result<IssuedCredentials, String> {
     let output = run(command, PATIENCE)?.remove(DEFAULT).unwrap_or_default();
     if output.get("Version").is_some_and(|version| version != "1") {
         return Err("prints an unsupported Version; only Version 1 is supported".to_owned());
     }
-    IssuedKeys::of(&output)?.ok_or_else(|| "prints no AccessKeyId and SecretAccessKey".to_owned())
+    IssuedCredentials::of(&output)?
+        .ok_or_else(|| "prints no AccessKeyId and SecretAccessKey".to_owned())
 }
 
 /// A guard that kills and reaps the child process when it is dropped.

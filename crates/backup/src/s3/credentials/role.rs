@@ -1,7 +1,7 @@
 //! Fetches and renews the credentials of the IAM role of a pod, an ECS task or an EC2 instance.
 //!
-//! Invariant: a [`Role`] exists only if the user has selected a [`RoleSource`]. Neither missing
-//! credentials nor the variables of AWS cause a request to a metadata service.
+//! Invariant: a [`RoleCredentials`] exists only if the user has selected a [`RoleSource`]. Neither
+//! missing credentials nor the variables of AWS cause a request to a metadata service.
 
 mod http;
 mod provider;
@@ -9,9 +9,9 @@ mod provider;
 use jiff::{SignedDuration, Timestamp};
 use rusty_s3::Credentials as Keys;
 
-use self::http::Http;
+use self::http::HttpClient;
 use self::provider::Provider;
-use super::cache::KeyCache;
+use super::cache::CredentialCache;
 use crate::s3::EnvLookup;
 
 /// Without this delay, every S3 request would wait for a failing provider, and add to its load.
@@ -30,13 +30,13 @@ pub enum RoleSource {
     Instance,
 }
 
-pub(super) struct Role {
+pub(super) struct RoleCredentials {
     provider: Provider,
-    http: Http,
-    cached: KeyCache,
+    http: HttpClient,
+    cached: CredentialCache,
 }
 
-impl Role {
+impl RoleCredentials {
     /// Sends no request, because a provider's outage must not keep a node from starting.
     pub(super) fn new(
         source: RoleSource,
@@ -45,8 +45,8 @@ impl Role {
     ) -> Result<Self, String> {
         Ok(Self {
             provider: Provider::new(source, bucket_region, variable)?,
-            http: Http::new(variable)?,
-            cached: KeyCache::with_retry_delay(RETRY_DELAY),
+            http: HttpClient::new(variable)?,
+            cached: CredentialCache::with_retry_delay(RETRY_DELAY),
         })
     }
 

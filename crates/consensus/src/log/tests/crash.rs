@@ -1,22 +1,22 @@
 //! Injects a power failure at every disk operation of a run, and then recursively at every
 //! operation of the recovery.
 
-use super::disk::{Crash, FaultyDisk, Random};
+use super::disk::{CrashMode, FaultyDisk, Random};
 use super::model::{Oracle, open, random_batch, submit, take};
 use super::world::{Fixture, GROUP, entries, write};
 use crate::id::Index;
 use crate::log::{LogError, TruncationReason};
 
-const CRASHES: [Crash; 9] = [
-    Crash::Kill,
-    Crash::Power,
-    Crash::Torn(0),
-    Crash::Torn(200),
-    Crash::Torn(500),
-    Crash::Torn(990),
-    Crash::Torn(1000),
-    Crash::Blocks(1),
-    Crash::Blocks(2),
+const CRASHES: [CrashMode; 9] = [
+    CrashMode::Kill,
+    CrashMode::Power,
+    CrashMode::Torn(0),
+    CrashMode::Torn(200),
+    CrashMode::Torn(500),
+    CrashMode::Torn(990),
+    CrashMode::Torn(1000),
+    CrashMode::Blocks(1),
+    CrashMode::Blocks(2),
 ];
 
 /// Submits random batches from `seed` until the power fails or all are done.
@@ -35,12 +35,17 @@ fn run(fixture: &Fixture, seed: u64, batches: usize, oracle: &mut Oracle) {
 }
 
 /// Recovers from `crash` on a copy of `disk`, and checks the result; returns the copy.
-fn recover(disk: &FaultyDisk, crash: Crash, oracle: &mut Oracle) -> Fixture {
+fn recover(disk: &FaultyDisk, crash: CrashMode, oracle: &mut Oracle) -> Fixture {
     recover_again(disk, crash, crash, oracle)
 }
 
 /// As `recover`, but for a disk that has already been through the crash `first`.
-fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Oracle) -> Fixture {
+fn recover_again(
+    disk: &FaultyDisk,
+    first: CrashMode,
+    crash: CrashMode,
+    oracle: &mut Oracle,
+) -> Fixture {
     let fixture = Fixture::on(disk.image());
     fixture.disk.crash(crash);
     if disk.is_limited() {
@@ -55,7 +60,7 @@ fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Ora
         true => oracle.check_with_later_votes(&found),
     }
     for cut in &recovered.cuts {
-        let blocks = [first, crash].iter().any(|crash| matches!(crash, Crash::Blocks(_)));
+        let blocks = [first, crash].iter().any(|crash| matches!(crash, CrashMode::Blocks(_)));
         assert!(cut.reason == TruncationReason::Torn || blocks, "{crash:?}: {cut:?}");
     }
     drop(log);
@@ -65,7 +70,7 @@ fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Ora
 /// Checks that a restart without writes recovers the same content, because the node may already
 /// have acted on the first recovery's result.
 fn stays(fixture: &Fixture, oracle: &mut Oracle) {
-    fixture.disk.crash(Crash::Power);
+    fixture.disk.crash(CrashMode::Power);
     let (_, found, recovered) = open(fixture).unwrap();
     assert_eq!(found, oracle.now());
     assert!(recovered.cuts.is_empty());
@@ -107,9 +112,12 @@ fn power_lost_during_recovery_loses_nothing_acknowledged() {
                 let fixture = Fixture::on(broken.image());
                 fixture.disk.cut_power_at(operation);
                 let finished = fixture.open().is_ok() && fixture.disk.operations() < operation;
-                for second in
-                    [Crash::Kill, Crash::Power, Crash::Torn(500), Crash::Blocks(operation)]
-                {
+                for second in [
+                    CrashMode::Kill,
+                    CrashMode::Power,
+                    CrashMode::Torn(500),
+                    CrashMode::Blocks(operation),
+                ] {
                     recover_again(&fixture.disk, first, second, &mut oracle.clone());
                 }
                 if finished {
@@ -131,12 +139,12 @@ fn two_crashes_in_a_row_never_damage_the_manifest() {
         broken.disk.cut_power_at(first);
         let mut oracle = Oracle::default();
         run(&broken, 1, 8, &mut oracle);
-        broken.disk.crash(Crash::Torn(500));
+        broken.disk.crash(CrashMode::Torn(500));
         for operation in 1.. {
             let fixture = Fixture::on(broken.disk.image());
             fixture.disk.cut_power_at(operation);
             let finished = fixture.open().is_ok() && fixture.disk.operations() < operation;
-            recover(&fixture.disk, Crash::Torn(500), &mut oracle.clone());
+            recover(&fixture.disk, CrashMode::Torn(500), &mut oracle.clone());
             if finished {
                 break;
             }
@@ -155,7 +163,7 @@ fn power_lost_on_a_full_disk_loses_nothing_acknowledged() {
         run(&filled, 100 + seed, 30, &mut oracle);
         // Skip the crashes that lose arbitrary blocks. On a full disk, blocks that are lost twice
         // may look like corruption, which the node then reports.
-        let prefixes = CRASHES.into_iter().filter(|crash| !matches!(crash, Crash::Blocks(_)));
+        let prefixes = CRASHES.into_iter().filter(|crash| !matches!(crash, CrashMode::Blocks(_)));
         for first in prefixes {
             let broken = filled.disk.image();
             broken.crash(first);
@@ -164,7 +172,7 @@ fn power_lost_on_a_full_disk_loses_nothing_acknowledged() {
                 fixture.disk.set_capacity(fixture.disk.used());
                 fixture.disk.cut_power_at(operation);
                 let finished = fixture.open().is_ok() && fixture.disk.operations() < operation;
-                for second in [Crash::Kill, Crash::Power, Crash::Torn(500)] {
+                for second in [CrashMode::Kill, CrashMode::Power, CrashMode::Torn(500)] {
                     let mut oracle = oracle.clone();
                     let fixture = recover_again(&fixture.disk, first, second, &mut oracle);
                     stays(&fixture, &mut oracle);
@@ -187,10 +195,10 @@ fn many_crashes_in_a_row_lose_nothing_acknowledged() {
             fixture.disk.cut_power_at(fixture.disk.operations() + 20 + random.below(150));
             run(&fixture, random.next(), 30, &mut oracle);
             let crash = match random.below(4) {
-                0 => Crash::Kill,
-                1 => Crash::Power,
-                2 => Crash::Torn(usize::try_from(random.below(1001)).unwrap()),
-                _ => Crash::Blocks(random.next()),
+                0 => CrashMode::Kill,
+                1 => CrashMode::Power,
+                2 => CrashMode::Torn(usize::try_from(random.below(1001)).unwrap()),
+                _ => CrashMode::Blocks(random.next()),
             };
             fixture = recover(&fixture.disk, crash, &mut oracle);
         }
@@ -224,7 +232,7 @@ fn pages_that_a_failed_fsync_left_in_the_cache_are_written_again_before_they_cou
     drop(log);
     // The kernel has dropped the dirty pages, still shows their content, and reports success for
     // the next fsync.
-    let fixture = recover(&fixture.disk, Crash::Kill, &mut oracle);
+    let fixture = recover(&fixture.disk, CrashMode::Kill, &mut oracle);
     assert_eq!(oracle.now()[&GROUP].entries.len(), 4, "they were in the page cache");
     stays(&fixture, &mut oracle);
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::disk::{Crash, FaultyDisk, Random};
+use super::disk::{CrashMode, FaultyDisk, Random};
 use super::model::{Oracle, open, random_batch, submit, take};
 use super::world::{DIR, Fixture, GROUP, entries, entry, write};
 use crate::id::{Index, Term};
@@ -188,7 +188,7 @@ fn a_resolved_possible_entry_loss_stays_resolved() {
     write(&mut log, settle);
     assert_eq!(log.doubt(GROUP), None);
     drop(log);
-    fixture.disk.crash(Crash::Power);
+    fixture.disk.crash(CrashMode::Power);
     assert_eq!(fixture.open().unwrap().1.groups[&GROUP].doubt, None);
 }
 

@@ -62,7 +62,7 @@ impl Inode {
 
 /// What happens to unsynced changes in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Crash {
+pub(super) enum CrashMode {
     /// The process is killed; the page cache survives.
     Kill,
     /// The power fails, and all unsynced changes are lost.
@@ -231,20 +231,20 @@ impl FaultyDisk {
     }
 
     /// Simulates a process crash or a power failure. The disk works again afterwards.
-    pub(super) fn crash(&self, crash: Crash) {
+    pub(super) fn crash(&self, crash: CrashMode) {
         let mut state = self.state();
-        let mut random = Random(if let Crash::Blocks(seed) = crash { seed } else { 0 });
+        let mut random = Random(if let CrashMode::Blocks(seed) = crash { seed } else { 0 });
         for inode in &mut state.inodes {
             inode.crash(crash, &mut random);
         }
         match crash {
-            Crash::Kill | Crash::Torn(_) => {}
-            Crash::Power => state.names = state.durable_names.clone(),
-            Crash::Blocks(_) => state.crash_names(&mut random),
+            CrashMode::Kill | CrashMode::Torn(_) => {}
+            CrashMode::Power => state.names = state.durable_names.clone(),
+            CrashMode::Blocks(_) => state.crash_names(&mut random),
         }
         // If only the process is killed, directory entries stay in the page cache but do not become
         // durable.
-        if crash != Crash::Kill {
+        if crash != CrashMode::Kill {
             state.durable_names = state.names.clone();
         }
         state.locks.clear();
@@ -255,12 +255,12 @@ impl FaultyDisk {
 }
 
 impl Inode {
-    fn crash(&mut self, crash: Crash, random: &mut Random) {
+    fn crash(&mut self, crash: CrashMode, random: &mut Random) {
         let pending = match crash {
-            Crash::Kill => return,
-            Crash::Power => Vec::new(),
-            Crash::Torn(thousandths) => torn(std::mem::take(&mut self.pending), thousandths),
-            Crash::Blocks(_) => {
+            CrashMode::Kill => return,
+            CrashMode::Power => Vec::new(),
+            CrashMode::Torn(thousandths) => torn(std::mem::take(&mut self.pending), thousandths),
+            CrashMode::Blocks(_) => {
                 let pending = std::mem::take(&mut self.pending);
                 pending.iter().flat_map(blocks).filter(|_| random.coin()).collect()
             }

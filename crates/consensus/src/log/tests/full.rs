@@ -4,7 +4,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use super::disk::Crash;
+use super::disk::CrashMode;
 use super::model::{Oracle, open, submit, take};
 use super::world::{Fixture, GROUP, drain, entries, hard, write};
 use crate::id::{Index, Term};
@@ -49,7 +49,7 @@ fn votes_have_space_on_a_full_disk() {
         write(&mut log, hard(term, 3, last));
     }
     drop(log);
-    fixture.disk.crash(Crash::Power);
+    fixture.disk.crash(CrashMode::Power);
     let (_, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups[&GROUP].hard_state.term, Term(4));
 }
@@ -128,7 +128,7 @@ fn a_write_refused_in_allocated_space_is_tried_again() {
     assert!(take(&mut log, &mut oracle));
     assert_eq!(log.in_flight(), 0);
     drop(log);
-    fixture.disk.crash(Crash::Power);
+    fixture.disk.crash(CrashMode::Power);
     let (_, found, _) = open(&fixture).unwrap();
     oracle.check(&found);
 }
@@ -144,7 +144,7 @@ fn a_log_opens_on_a_full_disk() {
         assert!(!log.has_space(40));
         write(&mut log, hard(term, 1, last));
         drop(log);
-        fixture.disk.crash(Crash::Power);
+        fixture.disk.crash(CrashMode::Power);
     }
 }
 
@@ -197,7 +197,7 @@ fn votes_have_space_on_a_full_disk_where_allocated_space_is_not_there_for_writes
         write(&mut log, hard(term, 3, 2));
     }
     drop(log);
-    fixture.disk.crash(Crash::Power);
+    fixture.disk.crash(CrashMode::Power);
 
     let (mut log, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups[&GROUP].hard_state.term, Term(4));

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use super::disk::Crash;
+use super::disk::CrashMode;
 use super::model::{Oracle, open, submit};
 use super::world::{Fixture, GROUP, drain, entries, entry, write};
 use crate::id::Term;
@@ -171,7 +171,7 @@ fn power_lost_between_or_within_steps_loses_nothing_and_leaves_no_draft() {
     run(&whole, &mut Oracle::default());
     assert_eq!(whole.segments().len(), 3);
     for operation in 1..=whole.disk.operations() {
-        for crash in [Crash::Kill, Crash::Power, Crash::Torn(500)] {
+        for crash in [CrashMode::Kill, CrashMode::Power, CrashMode::Torn(500)] {
             let (fixture, mut oracle) = (fixture(), Oracle::default());
             fixture.disk.cut_power_at(operation);
             run(&fixture, &mut oracle);

@@ -1,7 +1,7 @@
 //! Tests a log with a size limit: it uses small segments unless a batch needs a larger one, and can
 //! grow again after compaction.
 
-use super::disk::Crash;
+use super::disk::CrashMode;
 use super::model::{Oracle, open, submit, take};
 use super::world::{Fixture, GROUP, drain, entries, entry, write};
 use crate::id::{Index, Term};
@@ -147,7 +147,7 @@ fn power_loss_while_a_spare_segment_is_replaced_by_a_larger_one_loses_nothing() 
     let operations = whole.disk.operations();
     assert!(operations > 100, "{operations}");
     for operation in 1..=operations {
-        for crash in [Crash::Kill, Crash::Power, Crash::Blocks(operation)] {
+        for crash in [CrashMode::Kill, CrashMode::Power, CrashMode::Blocks(operation)] {
             let (fixture, mut oracle) = (fixture(), Oracle::default());
             fixture.disk.cut_power_at(operation);
             run(&fixture, &mut oracle);

@@ -29,7 +29,7 @@ const _: () = assert!(ASKED_FIRST <= u64::BITS as usize);
 
 pub(in crate::disk) struct Tables {
     /// The sorted runs, newest first.
-    runs: Vec<Run>,
+    runs: Vec<SortedRun>,
     /// The first level's filters again, in one array for fast lookups: one for each run, and `None`
     /// where a run has more than one filter.
     first: Vec<Option<BloomFilter>>,
@@ -38,7 +38,7 @@ pub(in crate::disk) struct Tables {
 }
 
 /// Tables whose keys do not overlap, in key order.
-struct Run {
+struct SortedRun {
     /// The run's tables. In the first level, each table's filter and index are in memory unless
     /// they are partitioned.
     tables: Vec<Table>,
@@ -49,7 +49,7 @@ struct Run {
     _files: Vec<Table>,
 }
 
-impl Run {
+impl SortedRun {
     /// The table that may have `key`, whose hash is `hash`.
     fn find(&self, key: &[u8], hash: u64) -> Option<&Table> {
         let at = self.tables.partition_point(|table| &**table.metadata.key_range.max() < key);
@@ -130,7 +130,7 @@ impl Tables {
                 if level == 0 {
                     first.push(if let [Some(one)] = &filters[..] { one.only() } else { None });
                 }
-                runs.push(Run { tables, filters, _files: run.to_vec() });
+                runs.push(SortedRun { tables, filters, _files: run.to_vec() });
             }
         }
         let files = version.blob_files.iter().map(|file| (file.id(), file.clone()));

@@ -145,7 +145,7 @@ fn records_of<'a>(
     }
 }
 
-struct Run {
+struct ModelTest {
     seed: u64,
     step: usize,
     rng: TestRng,
@@ -165,7 +165,7 @@ struct Run {
 ///
 /// A failure names its seed; `QUORATE_ENGINE_SEED=<seed> cargo test -p quorate-engine` repeats it.
 pub fn random_operations_equal_the_model(open: OpenFn<'_>, seed: u64) {
-    let mut run = Run {
+    let mut run = ModelTest {
         seed,
         step: 0,
         rng: TestRng::new(seed),
@@ -200,7 +200,7 @@ pub fn random_operations_equal_the_model(open: OpenFn<'_>, seed: u64) {
     run.finish();
 }
 
-impl Run {
+impl ModelTest {
     fn at(&self) -> String {
         let Self { seed, step, .. } = self;
         format!("step {step}; repeat: {SEED_VARIABLE}={seed} cargo test -p quorate-engine")

@@ -16,9 +16,9 @@ use rustix::io::Errno;
 use super::Platform;
 
 #[derive(Debug)]
-pub(in crate::real) struct Portable;
+pub(in crate::real) struct PosixPlatform;
 
-impl Platform for Portable {
+impl Platform for PosixPlatform {
     /// rustix emulates `fallocate` on macOS, but the emulation truncates a file that is longer than
     /// `len`. So the caller writes zeros, unless they would fill the volume and still not fit.
     fn reserve(file: &File, len: u64) -> Result<(), Errno> {
@@ -56,13 +56,13 @@ mod tests {
     #[test]
     fn the_portable_disk_keeps_the_contract() {
         let dir = tempfile::tempdir().unwrap();
-        crate::suite::check(&RealDisk::<Portable>::new(), dir.path());
+        crate::suite::check(&RealDisk::<PosixPlatform>::new(), dir.path());
     }
 
     #[test]
     fn a_reservation_larger_than_the_free_space_fails_without_writing() {
         let file = tempfile::tempfile().unwrap();
-        assert_eq!(Portable::reserve(&file, 1 << 60), Err(Errno::NOSPC));
+        assert_eq!(PosixPlatform::reserve(&file, 1 << 60), Err(Errno::NOSPC));
         assert_eq!(file.metadata().unwrap().len(), 0);
     }
 }

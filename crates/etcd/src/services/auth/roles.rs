@@ -6,7 +6,7 @@ use quorate_api::acl::{self, ROOT, Role, Users};
 use quorate_api::versioned::KeyRange;
 
 use super::{
-    Plan, apply, change, change_of_roles, check_name, record, root_is_needed, texts, users,
+    AuthCommand, apply, change, change_of_roles, check_name, record, root_is_needed, texts, users,
 };
 use crate::call::Call;
 use crate::messages::{
@@ -21,7 +21,7 @@ fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Arc<Role>, Status> {
     users.roles().get(name.as_bytes()).ok_or(Status::ROLE_NOT_FOUND)
 }
 
-fn put(users: &Users, name: &str, permissions: Vec<acl::Permission>) -> Plan {
+fn put(users: &Users, name: &str, permissions: Vec<acl::Permission>) -> AuthCommand {
     let record = Role::new(permissions).encode();
     Ok(Some(change_of_roles(users, &[b"PUT", name.as_bytes(), &record])))
 }

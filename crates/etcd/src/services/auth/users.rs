@@ -7,7 +7,7 @@
 use quorate_api::acl::{DEFAULT_USER, ROOT, StoredUser, User, Users};
 use quorate_api::{CommandId, OwnedCall};
 
-use super::{Plan, change, check_name, record, root_is_needed, texts};
+use super::{AuthCommand, change, check_name, record, root_is_needed, texts};
 use crate::call::Call;
 use crate::messages::{
     Empty, NameRequest, RolesResponse, UserAddRequest, UserChangePasswordRequest,
@@ -68,7 +68,7 @@ pub(in crate::services) async fn add(call: &Call, wire: &dyn CallTransport) -> R
             set(user, &format!(">{password}"));
         }
     };
-    change(call, wire, record("user|add", &name), |users| -> Plan {
+    change(call, wire, record("user|add", &name), |users| -> AuthCommand {
         match users.existing_name(name.as_bytes()) {
             Some(_) => Err(Status::USER_EXISTS),
             None => Ok(Some(put(name.as_bytes(), (&User::default(), 0), rules))),

@@ -3,7 +3,8 @@
 
 use quorate_api::{Reply, stream_fields};
 use quorate_rdb::{
-    CommandBuilder, Consumer, Dump, Entry, Field, Group, Id, PendingEntry, Piece, StreamMeta, words,
+    CommandBuilder, Consumer, DumpReader, Entry, Field, Group, Id, PendingEntry, StreamMeta,
+    ValuePiece, words,
 };
 
 use crate::testing::{TestKeyspace, audit, play_on};
@@ -13,7 +14,7 @@ const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong 
 const COUNT: u64 = 3000;
 
 /// Returns a value of each type, split into the pieces that the RDB reader produces.
-fn values() -> Vec<Vec<Piece>> {
+fn values() -> Vec<Vec<ValuePiece>> {
     let names = || (0..COUNT).map(|n| n.to_string().into_bytes());
     let field = |(name, n): (Vec<u8>, u64)| {
         let deadline_ms = (n > 2000).then_some(1_800_000_000_000 + n);
@@ -26,24 +27,26 @@ fn values() -> Vec<Vec<Piece>> {
         (1..COUNT).map(|ms| PendingEntry { id: id(ms), delivered_ms: ms, count: 2 }).collect();
     let consumer = Consumer { name: b"c".into(), seen_ms: 5, active_ms: Some(5), pending };
     let group = |name: &str, consumers| {
-        Piece::Group(Group { name: name.into(), last: id(COUNT), read: Some(7), consumers })
+        ValuePiece::Group(Group { name: name.into(), last: id(COUNT), read: Some(7), consumers })
     };
     let stream = vec![
-        Piece::Entries((100..COUNT).map(entry).collect()),
-        Piece::Counters(StreamMeta { last: id(COUNT), deleted: id(3), added: COUNT }),
+        ValuePiece::Entries((100..COUNT).map(entry).collect()),
+        ValuePiece::Counters(StreamMeta { last: id(COUNT), deleted: id(3), added: COUNT }),
         group("busy", vec![consumer]),
         group("idle", Vec::new()),
     ];
     let whole = [
-        vec![Piece::List(names().collect())],
-        vec![Piece::Set(names().collect())],
-        vec![Piece::Zset(names().zip(0..).map(|(name, n)| (name, f64::from(n % 9))).collect())],
-        vec![Piece::Hash(names().zip(0..).map(field).collect())],
+        vec![ValuePiece::List(names().collect())],
+        vec![ValuePiece::Set(names().collect())],
+        vec![ValuePiece::Zset(
+            names().zip(0..).map(|(name, n)| (name, f64::from(n % 9))).collect(),
+        )],
+        vec![ValuePiece::Hash(names().zip(0..).map(field).collect())],
         stream,
     ];
-    let cut = |whole: Vec<Piece>| {
+    let cut = |whole: Vec<ValuePiece>| {
         let payload = quorate_rdb::dump(&whole);
-        let mut dump = Dump::new(&payload).unwrap();
+        let mut dump = DumpReader::new(&payload).unwrap();
         std::iter::from_fn(|| dump.next_piece().unwrap()).collect()
     };
     whole.into_iter().map(cut).collect()

@@ -15,13 +15,13 @@ use crate::types::sorted_set;
 
 /// The value by which an element is sorted.
 #[derive(Debug)]
-enum Weight {
+enum SortKey {
     Number(f64),
     /// A missing value comes first.
     Text(Option<Bytes>),
 }
 
-impl Weight {
+impl SortKey {
     fn of(value: Reply, is_text: bool) -> Result<Self, EarlyExit> {
         match value {
             Reply::Bulk(text) if is_text => Ok(Self::Text(Some(text))),
@@ -49,18 +49,18 @@ impl Weight {
 
 /// An element that may belong to the result.
 #[derive(Debug)]
-struct Row {
-    weight: Weight,
+struct SortItem {
+    weight: SortKey,
     element: Bytes,
     /// The element's position in the input.
     nth: u64,
 }
 
-impl Row {
+impl SortItem {
     fn bytes(&self) -> usize {
         let weight = match &self.weight {
-            Weight::Text(Some(text)) => text.len(),
-            Weight::Text(None) | Weight::Number(_) => 0,
+            SortKey::Text(Some(text)) => text.len(),
+            SortKey::Text(None) | SortKey::Number(_) => 0,
         };
         size_of::<Self>() + self.element.len() + weight
     }
@@ -81,7 +81,7 @@ pub(super) struct Sorter {
     is_text: bool,
     is_descending: bool,
     wanted: Range<usize>,
-    rows: Vec<Row>,
+    rows: Vec<SortItem>,
     taken: u64,
     bytes: usize,
 }
@@ -96,8 +96,8 @@ impl Sorter {
 
     /// Adds the next element, and its weight.
     pub(super) fn add(&mut self, element: &Bytes, value: Reply) -> Result<(), EarlyExit> {
-        let weight = Weight::of(value, self.is_text)?;
-        let row = Row { weight, element: element.clone(), nth: self.taken };
+        let weight = SortKey::of(value, self.is_text)?;
+        let row = SortItem { weight, element: element.clone(), nth: self.taken };
         self.taken += 1;
         self.bytes += row.bytes();
         self.rows.push(row);
@@ -114,10 +114,11 @@ impl Sorter {
     fn shorten(&mut self) {
         let (is_text, is_descending, end) = (self.is_text, self.is_descending, self.wanted.end);
         if end < self.rows.len() {
-            let compare = |one: &Row, other: &Row| one.compare(other, is_text, is_descending);
+            let compare =
+                |one: &SortItem, other: &SortItem| one.compare(other, is_text, is_descending);
             self.rows.select_nth_unstable_by(end, compare);
             self.rows.truncate(end);
-            self.bytes = self.rows.iter().map(Row::bytes).sum();
+            self.bytes = self.rows.iter().map(SortItem::bytes).sum();
         }
     }
 

@@ -6,11 +6,11 @@ use quorate_api::scope::check_derived_key;
 use quorate_api::{Kind, Reply};
 
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::space;
 use crate::store::hint;
 use crate::store::hint::EXPECTED_MAX;
-use crate::types::dictionary::{self, Dictionary};
+use crate::types::dictionary::{self, CollectionView};
 use crate::types::hash::expiry::ExpiredFields;
 
 pub(super) enum Pattern<'a> {
@@ -73,14 +73,14 @@ impl<'a> Pattern<'a> {
 }
 
 /// The string at `key`, or a field of the hash there; nil for other types.
-fn value_of(on: &ReadContext<'_>, key: &[u8], field: Option<&[u8]>) -> Outcome {
+fn value_of(on: &ReadContext<'_>, key: &[u8], field: Option<&[u8]>) -> CommandResult {
     if let Some(served) = &on.databases.served {
         check_derived_key(served, on.db, key)?;
     }
     let Some(record) = on.find(key)? else { return Ok(Reply::Nil) };
     match (field, record.kind()) {
         (None, Kind::String) => Ok(record.reply(on.copies)),
-        (Some(field), Kind::Hash) => match Dictionary::of(on.reader, &record)?.get(field)? {
+        (Some(field), Kind::Hash) => match CollectionView::of(on.reader, &record)?.get(field)? {
             Some(value) if !ExpiredFields::of(on, &record).has(field)? => {
                 Ok(dictionary::reply(&value, on.copies))
             }

@@ -67,7 +67,7 @@ fn trial(
     for (draw, line) in (1..).zip(lines) {
         let args = OwnedArgs::new(words(line));
         let spec = command::lookup(args.as_args().at(0)).unwrap();
-        let budget = Budget::of_an_entry();
+        let budget = ReadBudget::of_an_entry();
         let tried = keyspace.try_command(&budget, 0, spec, args.as_args(), draw).unwrap();
         if tried.has_changed {
             changing.push((line.clone(), tried.reply));
@@ -113,7 +113,7 @@ fn each_random_command_in_a_script_uses_a_new_seed() {
     let args = OwnedArgs::new(["RANDOMKEY"]);
     let mut drawn = play.keyspace.dry_run_here(|keyspace| {
         keyspace.begin(EntryContext { index: 65, timestamp_ms: START_MS, seed: 1 });
-        let budget = Budget::of_an_entry();
+        let budget = ReadBudget::of_an_entry();
         let mut draw = |n| {
             let tried = keyspace.try_command(&budget, 0, spec, args.as_args(), n);
             tried.unwrap().reply

@@ -16,7 +16,7 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// object before the first piece is sent.
 const PLAN_BYTES_MAX: usize = 512 * 1024 * 1024;
 
-pub(super) struct PieceSplitter {
+pub(super) struct CommandSplitter {
     object: String,
     bytes_max: usize,
     pieces: VecDeque<OwnedArgs>,
@@ -25,7 +25,7 @@ pub(super) struct PieceSplitter {
     open: (Vec<u8>, usize),
 }
 
-impl PieceSplitter {
+impl CommandSplitter {
     /// A cutter for `object`, whose pieces may take `bytes_max` of memory together.
     pub(super) fn new(object: u64, bytes_max: usize) -> Self {
         let (object, pieces) = (object.to_string(), VecDeque::new());

@@ -7,7 +7,7 @@ use quorate_api::{OwnedArgs, Reply, command};
 use super::{IndexingLimits, finish_indexing, random_write, restart, with};
 use crate::layout::{space, system_space};
 use crate::testing::{TestKeyspace, TestRng, audit, records, words};
-use crate::{Budget, Read};
+use crate::{ReadBudget, ReadOutcome};
 
 const VECTOR: &str = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
 const WORDS: &[&str] = &["tea", "Teas", "cup", "cups", "the", "Été", "green"];
@@ -144,9 +144,9 @@ fn a_search_notices_its_timeout_while_it_reads_postings() {
     let args = OwnedArgs::new(words("FT.SEARCH h @g:{absent} DIALECT 2"));
     let spec = command::lookup(b"FT.SEARCH").unwrap();
     for (is_due, expected) in [(false, Reply::Array(vec![Reply::Int(0)])), (true, timed_out())] {
-        let budget = Budget::of_a_lane().interrupted_by(move || is_due);
+        let budget = ReadBudget::of_a_lane().interrupted_by(move || is_due);
         let read = play.keyspace.read(&budget, play.now_ms, 0, spec, args.as_args());
-        assert_eq!(read.unwrap(), Read::Reply(expected));
+        assert_eq!(read.unwrap(), ReadOutcome::Reply(expected));
     }
 }
 

@@ -52,7 +52,7 @@ fn merge_into(
     keys: [KeySet; 3],
 ) -> Result<(TestKeyspace, OmittedData), EngineError> {
     let mut engine = Some(engine);
-    let mut merge: Option<Merge> = None;
+    let mut merge: Option<SnapshotMerger> = None;
     for (group, keys) in groups.iter().zip(keys) {
         let mut system = None;
         let mut rest = Vec::new();
@@ -68,7 +68,9 @@ fn merge_into(
         stream_splitter.finish(&mut take).unwrap();
         let system = TestKeyspace { keyspace: system.unwrap(), ..TestKeyspace::default() };
         match engine.take() {
-            Some(engine) => merge = Some(Merge::begin(copy_of(&system, engine).keyspace, INDEX)?),
+            Some(engine) => {
+                merge = Some(SnapshotMerger::begin(copy_of(&system, engine).keyspace, INDEX)?);
+            }
             None => merge.as_mut().unwrap().begin_shard(system.keyspace, keys)?,
         }
         for (key, value) in rest {

@@ -1,5 +1,5 @@
-//! Wraps the storage engine with a [`Meter`]. Commands access records only through this wrapper, so
-//! every access is counted.
+//! Wraps the storage engine with a [`WorkMeter`]. Commands access records only through this
+//! wrapper, so every access is counted.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -11,7 +11,7 @@ use quorate_engine::{
     Reader, View,
 };
 
-use super::{Meter, WorkDone, records_in, records_to_skip};
+use super::{WorkMeter, WorkUnits, records_in, records_to_skip};
 use crate::layout::{space, system_space};
 
 /// The maximum memory overhead of a record in addition to its bytes, in an engine or in a reply.
@@ -19,7 +19,7 @@ const OVERHEAD_BYTES: usize = 128;
 
 pub(crate) struct MeteredEngine {
     pub(crate) engine: Box<dyn Engine>,
-    pub(crate) meter: Meter,
+    pub(crate) meter: WorkMeter,
     memory: Option<DryRunMemory>,
 }
 
@@ -46,7 +46,7 @@ struct DryRunMemory {
 
 impl MeteredEngine {
     pub(crate) fn new(engine: Box<dyn Engine>) -> Self {
-        Self { engine, meter: Meter::default(), memory: None }
+        Self { engine, meter: WorkMeter::default(), memory: None }
     }
 
     /// Makes subsequent commands abort if the dry run would hold more than `bytes_max`.
@@ -96,7 +96,7 @@ impl MeteredEngine {
                 if replaced < added { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
         }
-        self.meter.add(WorkDone { records, excess: records });
+        self.meter.add(WorkUnits { records, excess: records });
         Ok(if is_known { added.saturating_sub(replaced) as u64 } else { u64::MAX })
     }
 
@@ -275,7 +275,7 @@ impl Engine for MeteredEngine {
         self.meter.spend(1)?;
         self.engine.edit(key, edit)?;
         let (_, bytes) = self.place_of(key)?;
-        self.meter.add(WorkDone { records: records_in(bytes), excess: 0 });
+        self.meter.add(WorkUnits { records: records_in(bytes), excess: 0 });
         self.written(bytes)
     }
 
@@ -288,7 +288,7 @@ impl Engine for MeteredEngine {
         // If the value has moved, it was copied whole, as happens when a view or a reply shares it.
         let is_copied = after.is_some() && after != before;
         let touched = if is_copied { bytes } else { patched + bytes - old_bytes };
-        self.meter.add(WorkDone { records: records_in(touched), excess: 0 });
+        self.meter.add(WorkUnits { records: records_in(touched), excess: 0 });
         if let Some(memory) = &mut self.memory {
             memory.extended += (bytes - old_bytes) as u64;
         }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_api::{OwnedArgs, Reply};
 
 use super::*;
-use crate::context::budget::Budget;
-use crate::keyspace::Read;
-use crate::store::eviction::Eviction;
+use crate::context::budget::ReadBudget;
+use crate::keyspace::ReadOutcome;
+use crate::store::eviction::EvictionState;
 use crate::store::usage::AccessTable;
 use crate::system::watch::WatchRef;
 use crate::testing::{TestKeyspace, audit, play_on, show, words};
@@ -25,11 +25,11 @@ fn say(play: &mut TestKeyspace, line: &str) -> String {
     let Some(spec) = spec else { return play.say(line) };
     match play
         .keyspace
-        .read(&Budget::of_memory(u64::MAX), 0, play.db, spec, args.as_args())
+        .read(&ReadBudget::of_memory(u64::MAX), 0, play.db, spec, args.as_args())
         .unwrap()
     {
-        Read::Reply(reply) => show(&reply),
-        Read::NeedsTimestamp(_) => unreachable!("no time has passed"),
+        ReadOutcome::Reply(reply) => show(&reply),
+        ReadOutcome::NeedsTimestamp(_) => unreachable!("no time has passed"),
     }
 }
 
@@ -287,7 +287,7 @@ fn the_settings_are_part_of_the_state_and_change_all_or_none() {
     let mut play = under("allkeys-lru configured allkeys-lru");
     say(&mut play, "EVICTION.SET maxmemory-samples 9 maxmemory-policy volatile-ttl");
     assert!(play.run("EVICTION.SET lfu-decay-time 2 maxmemory-samples 0").is_error());
-    let loaded = Eviction::load(play.keyspace.engine()).unwrap();
+    let loaded = EvictionState::load(play.keyspace.engine()).unwrap();
     assert_eq!(loaded.settings, play.keyspace.eviction_settings());
     assert_eq!(
         loaded.encode(),

@@ -362,10 +362,12 @@ fn reads_do_bounded_work_among_many_keys_of_another_namespace() {
     let [_, own] = split_off(&KeySet::all(), 2, &[(3, "o")]);
     play.entry(|keyspace| keyspace.keep_only(&own, false).unwrap());
     let read = |line: &str| {
-        let (args, budget) = (OwnedArgs::new(words(line)), crate::Budget::of_a_turn());
+        let (args, budget) = (OwnedArgs::new(words(line)), crate::ReadBudget::of_a_turn());
         let spec = command::lookup(args.as_args().at(0)).unwrap();
         let read = play.keyspace.read(&budget, play.now_ms, 3, spec, args.as_args());
-        let Ok(crate::Read::Reply(reply)) = read else { panic!("{line} exceeds its budget") };
+        let Ok(crate::ReadOutcome::Reply(reply)) = read else {
+            panic!("{line} exceeds its budget")
+        };
         reply
     };
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());

@@ -42,11 +42,11 @@ fn a_function_is_found_in_any_case_until_its_library_is_deleted() {
     let found = code.function(b"aDD").unwrap().unwrap();
     assert_eq!(found.name, "Add");
     assert_eq!(code.library_of(&found).unwrap(), "code-of-lib");
-    let counts = Counts { libraries: 1, functions: 2, bytes: lib.bytes() as u64 };
+    let counts = LibraryStats { libraries: 1, functions: 2, bytes: lib.bytes() as u64 };
     assert_eq!(code.function_counts().unwrap(), counts);
     assert_eq!(play.run("FUNCTION.DELETE LIB"), Reply::err("Library not found"));
     assert_eq!(play.say("FUNCTION.DELETE lib"), "OK");
-    assert_eq!(play.keyspace.code().function_counts().unwrap(), Counts::default());
+    assert_eq!(play.keyspace.code().function_counts().unwrap(), LibraryStats::default());
     assert_eq!(stored(&play).len(), 1, "only the counts are left");
     audit(&play.keyspace);
 }

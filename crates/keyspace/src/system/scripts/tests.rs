@@ -8,7 +8,7 @@ fn sha(n: usize) -> String {
     format!("{n:040x}")
 }
 
-fn keep(play: &mut TestKeyspace, n: usize, body: &str, origin: Origin) {
+fn keep(play: &mut TestKeyspace, n: usize, body: &str, origin: ScriptOrigin) {
     let words = ["SCRIPT.KEEP", &sha(n), body, std::str::from_utf8(origin.word()).unwrap()];
     let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
     assert_eq!(play.apply(&words), Reply::bulk(sha(n).as_bytes()));
@@ -21,7 +21,7 @@ fn there(play: &TestKeyspace, n: usize) -> Option<Bytes> {
 #[test]
 fn a_script_is_found_by_its_sha1_in_either_case_until_all_are_flushed() {
     let mut play = TestKeyspace::default();
-    keep(&mut play, 0xab, "return 1", Origin::Eval);
+    keep(&mut play, 0xab, "return 1", ScriptOrigin::Eval);
     assert_eq!(there(&play, 0xab).unwrap(), "return 1");
     let upper = sha(0xab).to_uppercase();
     assert_eq!(play.keyspace.code().script(upper.as_bytes()).unwrap().unwrap(), "return 1");
@@ -41,12 +41,12 @@ fn a_script_is_found_by_its_sha1_in_either_case_until_all_are_flushed() {
 #[test]
 fn the_oldest_eval_script_is_evicted_first_and_a_loaded_script_stays() {
     let mut play = TestKeyspace::default();
-    keep(&mut play, 0, "loaded", Origin::Load);
-    keep(&mut play, 1, "promised later", Origin::Eval);
-    keep(&mut play, 1, "promised later", Origin::Load);
-    let (most, _) = Origin::Eval.bounds();
+    keep(&mut play, 0, "loaded", ScriptOrigin::Load);
+    keep(&mut play, 1, "promised later", ScriptOrigin::Eval);
+    keep(&mut play, 1, "promised later", ScriptOrigin::Load);
+    let (most, _) = ScriptOrigin::Eval.bounds();
     let most = usize::try_from(most).unwrap();
-    (2..most + 4).for_each(|n| keep(&mut play, n, "seen", Origin::Eval));
+    (2..most + 4).for_each(|n| keep(&mut play, n, "seen", ScriptOrigin::Eval));
     let found: Vec<_> = (0..6).map(|n| there(&play, n).is_some()).collect();
     assert_eq!(found, [true, true, false, false, true, true]);
     assert_eq!(play.say("SCRIPT.FLUSH"), "OK");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_api::OwnedArgs;
 
 use super::*;
-use crate::plan::staging::{Plan, PlanResult};
+use crate::plan::staging::{PlanResult, StagingPlan};
 use crate::testing::{TestKeyspace, audit, records, words};
 
 /// A collection of each type with `count` elements.
@@ -24,7 +24,7 @@ fn filled(count: usize) -> TestKeyspace {
     play
 }
 
-fn plan_for(play: &mut TestKeyspace, line: &str) -> Option<Plan> {
+fn plan_for(play: &mut TestKeyspace, line: &str) -> Option<StagingPlan> {
     match plan_within(play, line, u64::MAX) {
         PlanResult::Plan(plan) => Some(*plan),
         PlanResult::AsItIs | PlanResult::StoresNothing => None,
@@ -45,7 +45,7 @@ fn send(play: &mut TestKeyspace, args: &OwnedArgs) -> Reply {
 }
 
 /// Does everything except STAGE.PUBLISH.
-fn stage(play: &mut TestKeyspace, line: &str) -> Plan {
+fn stage(play: &mut TestKeyspace, line: &str) -> StagingPlan {
     let plan = plan_for(play, line).unwrap();
     plan.pieces.iter().for_each(|piece| assert_eq!(send(play, piece), Reply::Ok));
     plan
@@ -185,7 +185,7 @@ fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
 #[test]
 fn duplicate_early_and_late_steps_do_no_harm() {
     let mut play = filled(1500);
-    let Plan { pieces, publish, .. } = plan_for(&mut play, "COPY s to REPLACE").unwrap();
+    let StagingPlan { pieces, publish, .. } = plan_for(&mut play, "COPY s to REPLACE").unwrap();
     let steps = [&pieces[1], &pieces[0], &pieces[0], &publish, &pieces[1], &publish];
     let is_taken = steps.map(|step| send(&mut play, step) == Reply::Ok);
     assert_eq!(is_taken, [false, true, true, false, true, true]);

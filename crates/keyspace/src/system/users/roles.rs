@@ -14,11 +14,11 @@ use quorate_api::{Args, Reply};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::system_space;
 
 /// ACL.ROLES. The reply is nil if the roles have changed since the change was prepared.
-pub(crate) fn change(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn change(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(seen) = number::parse_u64(args.at(1)) else { return Ok(Reply::not_an_integer()) };
     let users = &on.store.system.users;
     if users.roles().changed != seen {

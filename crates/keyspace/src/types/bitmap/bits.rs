@@ -11,9 +11,9 @@ use super::{blocks, byte_of, offset};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 use crate::types::string::range::put_parts;
 
 /// From this cluster format on, BITCOUNT and BITPOS refuse an invalid range whatever the key holds.
@@ -30,7 +30,7 @@ fn byte(string: &Record<'_>, at: usize) -> Option<u8> {
 }
 
 /// SETBIT key offset value.
-pub(super) fn setbit(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn setbit(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let offset = offset(args.at(2))?;
     let is_set = match number::parse(args.at(3)) {
         Some(bit @ (0 | 1)) => bit == 1,
@@ -45,13 +45,19 @@ pub(super) fn setbit(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     if before.is_none() || was_set != is_set {
         let rest = before.unwrap_or(0) & !mask;
         let bytes = &[if is_set { rest | mask } else { rest }];
-        put_parts(on, &place, old, &[Patch { offset: at, bytes }], Event::string("setbit"))?;
+        put_parts(
+            on,
+            &place,
+            old,
+            &[Patch { offset: at, bytes }],
+            KeyspaceEvent::string("setbit"),
+        )?;
     }
     Ok(Reply::Int(was_set.into()))
 }
 
 /// GETBIT key offset.
-pub(super) fn getbit(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn getbit(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let offset = offset(args.at(2))?;
     let found = on.find_string(args.at(1))?;
     let byte = found.as_ref().and_then(|record| byte(record, byte_of(offset)));
@@ -160,7 +166,7 @@ fn counted(on: &ReadContext<'_>, args: Args<'_>) -> Bounds<i64> {
 }
 
 /// BITCOUNT key [start end [BYTE | BIT]].
-pub(super) fn bitcount(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitcount(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Some((record, (start, end, unit))) = string_and(on, args, counted(on, args))? else {
         return Ok(Reply::Int(0));
     };
@@ -180,7 +186,7 @@ fn searched(args: Args<'_>) -> Bounds<Option<i64>> {
 }
 
 /// BITPOS key bit [start [end [BYTE | BIT]]].
-pub(super) fn bitpos(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitpos(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let is_set = match number::parse_or_error(args.at(2))? {
         bit @ (0 | 1) => bit == 1,
         _ => return Ok(Reply::err("The bit argument must be 1 or 0.")),

@@ -6,9 +6,9 @@ use quorate_api::{Args, Kind, Reply};
 
 use super::blocks::join;
 use crate::context::applying::WriteContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::{Encoding, Record};
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 
 /// From this cluster format on, BITOP supports DIFF, DIFF1, ANDOR and ONE.
 const MORE_OPERATIONS_FORMAT: u64 = 3;
@@ -102,7 +102,7 @@ fn set_once(result: &mut [u8], sources: &[Source<'_>]) {
 }
 
 /// BITOP <AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...].
-pub(super) fn bitop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitop(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let operation = Operation::parse(args.at(1), on.store.format())?;
     if operation == Operation::Not && args.len() != 4 {
         return Ok(Reply::err("BITOP NOT must be called with a single source key."));
@@ -137,6 +137,6 @@ pub(super) fn bitop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let new = Record::build(head, length, |out| operation.compute(out, length, &sources));
     let replaced = on.replaced(&place, old.as_ref(), Kind::String)?;
     on.write(&place, old.as_ref(), new)?;
-    on.notify_replacing(&place, replaced, Event::string("set"));
+    on.notify_replacing(&place, replaced, KeyspaceEvent::string("set"));
     Ok(Reply::Int(i64::try_from(length).unwrap_or(i64::MAX)))
 }

@@ -11,9 +11,9 @@ use super::{byte_of, in_range};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 use crate::types::string::range::put_parts;
 
 /// The bits of one number.
@@ -132,13 +132,13 @@ enum Action {
     Add(i64, Overflow),
 }
 
-struct Step {
+struct FieldOp {
     field: Field,
     action: Action,
 }
 
 /// Parses the GET, SET and INCRBY steps after the key.
-fn parse(args: Args<'_>) -> Result<Vec<Step>, EarlyExit> {
+fn parse(args: Args<'_>) -> Result<Vec<FieldOp>, EarlyExit> {
     let (mut steps, mut overflow, mut at) = (Vec::new(), Overflow::Wrap, 2);
     while at < args.len() {
         let is = |name: &str, behind: usize| {
@@ -162,13 +162,13 @@ fn parse(args: Args<'_>) -> Result<Vec<Step>, EarlyExit> {
             at += 1;
             if is_set { Action::Set(number, overflow) } else { Action::Add(number, overflow) }
         };
-        steps.push(Step { field, action });
+        steps.push(FieldOp { field, action });
     }
     Ok(steps)
 }
 
 /// The bytes that each step may write.
-fn written(steps: &[Step]) -> impl Iterator<Item = Range<usize>> {
+fn written(steps: &[FieldOp]) -> impl Iterator<Item = Range<usize>> {
     steps.iter().filter(|step| !matches!(step.action, Action::Get)).map(|step| step.field.bytes())
 }
 
@@ -184,7 +184,7 @@ fn reply(number: i128) -> Reply {
 
 /// BITFIELD key [GET type offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET type offset value | INCRBY
 /// type offset increment> ...].
-pub(super) fn bitfield(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitfield(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let steps = parse(args)?;
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
@@ -193,7 +193,7 @@ pub(super) fn bitfield(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     // The bytes that differ from the stored ones, by offset.
     let mut changed = BTreeMap::<usize, u8>::new();
     let mut answers = Vec::with_capacity(steps.len());
-    for Step { field, action } in &steps {
+    for FieldOp { field, action } in &steps {
         let stored = || field.bytes().zip(part(old.as_ref(), field.bytes()));
         let mut bytes: Vec<_> =
             stored().map(|(at, byte)| *changed.get(&at).unwrap_or(&byte)).collect();
@@ -233,18 +233,18 @@ pub(super) fn bitfield(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             bytes: std::slice::from_ref(byte),
         };
         let patches: Vec<_> = changed.iter().map(patch).collect();
-        put_parts(on, &place, old, &patches, Event::string("setbit"))?;
+        put_parts(on, &place, old, &patches, KeyspaceEvent::string("setbit"))?;
     }
     Ok(Reply::Array(answers))
 }
 
 /// BITFIELD_RO key [GET type offset ...].
-pub(super) fn bitfield_ro(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitfield_ro(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let steps = parse(args)?;
     let found = on.find_string(args.at(1))?;
     if steps.iter().any(|step| !matches!(step.action, Action::Get)) {
         return Ok(Reply::err("BITFIELD_RO only supports the GET subcommand"));
     }
-    let get = |step: &Step| reply(step.field.get(part(found.as_ref(), step.field.bytes())));
+    let get = |step: &FieldOp| reply(step.field.get(part(found.as_ref(), step.field.bytes())));
     Ok(Reply::Array(steps.iter().map(get).collect()))
 }

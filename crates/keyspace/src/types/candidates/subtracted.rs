@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use quorate_engine::EngineError;
 
 use super::Candidates;
-use crate::types::dictionary::{Dictionary, hash};
+use crate::types::dictionary::{CollectionView, hash};
 
 /// Up to this many sets, plain lookups are as cheap as collecting hashes.
 const FEW_SETS: usize = 2;
@@ -20,14 +20,17 @@ const HASHES_MAX: u64 = 1 << 20;
 
 pub(crate) struct ExcludedSets<'a> {
     /// The sets that are searched for every member.
-    searched: Vec<&'a Dictionary<'a>>,
+    searched: Vec<&'a CollectionView<'a>>,
     /// The hash of each member of the other sets, with its set; sorted by hash.
-    hashes: Vec<(u32, &'a Dictionary<'a>)>,
+    hashes: Vec<(u32, &'a CollectionView<'a>)>,
 }
 
 impl<'a> ExcludedSets<'a> {
     /// Prepares `sets` for about `questions` member lookups.
-    pub(crate) fn new(sets: Vec<&'a Dictionary<'a>>, questions: u64) -> Result<Self, EngineError> {
+    pub(crate) fn new(
+        sets: Vec<&'a CollectionView<'a>>,
+        questions: u64,
+    ) -> Result<Self, EngineError> {
         let (mut searched, mut hashes) = (Vec::new(), Vec::new());
         if sets.len() <= FEW_SETS {
             return Ok(Self { searched: sets, hashes });

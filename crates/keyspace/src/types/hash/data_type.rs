@@ -4,21 +4,21 @@ use std::ops::ControlFlow;
 
 use quorate_api::Reply;
 use quorate_engine::Reader;
-use quorate_rdb::{self as rdb, Piece};
+use quorate_rdb::{self as rdb, ValuePiece};
 
 use super::expiry::{self, ExpiredFields};
 use crate::context::applying::WriteContext;
-use crate::context::expiry::{Now, TimeBase};
+use crate::context::expiry::{CommandTime, TimeBase};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::{Encoding, Record};
-use crate::types::data_type::{DataType, ReadResult};
-use crate::types::dictionary::{self, Dictionary};
+use crate::types::data_type::{ReadResult, TypeOps};
+use crate::types::dictionary::{self, CollectionView};
 use crate::types::pieces::Cursor;
-use crate::types::restoring::{Elements, ReplaceMode, Target, has_passed};
+use crate::types::restoring::{ReplaceMode, TargetKey, ValueArgs, has_passed};
 
-pub(crate) const TYPE: DataType = DataType {
+pub(crate) const TYPE: TypeOps = TypeOps {
     read: Some(super::read),
     encoding: |record| {
         if record.head().encoding == Encoding::Raw { "hashtable" } else { "listpack" }
@@ -30,7 +30,7 @@ pub(crate) const TYPE: DataType = DataType {
     rdb: rdb::Kind::Hash,
     rdb_elements: |reader, record| match record.head().fields_expire_ms {
         Some(_) => Ok(None),
-        None => Ok(Some(Dictionary::of(reader, record)?.len())),
+        None => Ok(Some(CollectionView::of(reader, record)?.len())),
     },
     next_piece,
     next_group_part: |_, _, _| Ok(None),
@@ -39,10 +39,10 @@ pub(crate) const TYPE: DataType = DataType {
 };
 
 /// The reply of KV.CONTENT. A field that expires is returned with its expiry time.
-fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
+fn content(on: &ReadContext<'_>, record: &Record<'_>) -> CommandResult {
     let gone = ExpiredFields::of(on, record).all()?;
     let (mut elements, mut failed) = (Vec::new(), None);
-    Dictionary::of(on.reader, record)?.visit(&mut |name, value| {
+    CollectionView::of(on.reader, record)?.visit(&mut |name, value| {
         if gone.contains(name) {
             return ControlFlow::Continue(());
         }
@@ -69,30 +69,30 @@ fn next_piece(
     cursor: &mut Cursor,
     reader: &dyn Reader,
     record: &Record<'_>,
-) -> ReadResult<Option<Piece>> {
+) -> ReadResult<Option<ValuePiece>> {
     let mut fields = cursor.by_name(reader, record)?;
     if let Some(object) = record.head().fields_expire_ms.and(record.brief().object()) {
         for field in &mut fields {
             field.deadline_ms = expiry::time(reader, object, &field.name)?;
         }
-        let Now { log_ms, offset } = cursor.now;
+        let CommandTime { log_ms, offset } = cursor.now;
         fields.retain(|field| field.deadline_ms.is_none_or(|ms| ms > log_ms));
         for field in &mut fields {
             field.deadline_ms = field.deadline_ms.map(|ms| offset.to_wall(ms));
         }
     }
-    Ok(Some(Piece::Hash(fields)))
+    Ok(Some(ValuePiece::Hash(fields)))
 }
 
-fn are_valid(Elements { has_times, args, first, .. }: Elements<'_>) -> bool {
+fn are_valid(ValueArgs { has_times, args, first, .. }: ValueArgs<'_>) -> bool {
     let is_time = |time| number::parse_u64(time).is_some_and(|ms| i64::try_from(ms).is_ok());
     !has_times || args.iter_from(first + 2).step_by(3).all(is_time)
 }
 
 fn restore(
     on: &mut WriteContext<'_>,
-    target: Target<'_>,
-    elements: Elements<'_>,
+    target: TargetKey<'_>,
+    elements: ValueArgs<'_>,
 ) -> Result<(), EarlyExit> {
     let (old, mut hash) = (target.old, target.edit(on, elements)?);
     let mut rest = elements.args.iter_from(elements.first);

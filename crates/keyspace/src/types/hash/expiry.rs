@@ -22,13 +22,13 @@ use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
 use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
-use crate::layout::copies::CopyArena;
+use crate::layout::copies::ReplyArena;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::store::Store;
 use crate::store::first_keys;
-use crate::types::dictionary::{LargeMeta, hash};
-use crate::types::editing::Editor;
+use crate::types::dictionary::{CollectionMeta, hash};
+use crate::types::editing::CollectionEditor;
 
 const BY_TIME: u8 = 1;
 const TIMES: u8 = 2;
@@ -94,7 +94,7 @@ pub(crate) fn time(
 /// When a field of a hash that is being changed expires, if it does.
 pub(crate) fn time_in(
     on: &WriteContext<'_>,
-    of: &Editor<'_>,
+    of: &CollectionEditor<'_>,
     field: &[u8],
 ) -> Result<Option<u64>, EngineError> {
     match of.spread() {
@@ -108,7 +108,7 @@ pub(crate) fn time_in(
 /// Removes `field` if it has expired, so that a command does not find it.
 pub(crate) fn settle(
     on: &mut WriteContext<'_>,
-    of: &mut Editor<'_>,
+    of: &mut CollectionEditor<'_>,
     field: &[u8],
 ) -> Result<(), EngineError> {
     if of.fields_expire_ms().is_some_and(|first| first <= on.expiry_clock())
@@ -124,7 +124,7 @@ pub(crate) fn settle(
 /// Removes the expiry of `field`; true if it had one.
 pub(crate) fn forget(
     on: &mut WriteContext<'_>,
-    of: &mut Editor<'_>,
+    of: &mut CollectionEditor<'_>,
     field: &[u8],
 ) -> Result<bool, EngineError> {
     let (Some(expire_ms), Some(spread)) = (time_in(on, of, field)?, of.spread()) else {
@@ -139,7 +139,7 @@ pub(crate) fn forget(
 /// Sets when `field`, which must exist, expires.
 pub(crate) fn set(
     on: &mut WriteContext<'_>,
-    of: &mut Editor<'_>,
+    of: &mut CollectionEditor<'_>,
     field: &[u8],
     expire_ms: u64,
 ) -> Result<(), EngineError> {
@@ -152,7 +152,11 @@ pub(crate) fn set(
 
 /// Looks up the earliest expiry time of any field, and stores it in the header of the hash's
 /// record.
-fn note_first(on: &WriteContext<'_>, of: &mut Editor<'_>, object: u64) -> Result<(), EngineError> {
+fn note_first(
+    on: &WriteContext<'_>,
+    of: &mut CollectionEditor<'_>,
+    object: u64,
+) -> Result<(), EngineError> {
     let first = on.store.first_of(&space::sub(object, &[BY_TIME]))?;
     of.fields_expire_at(first.map(|(key, _)| time_of_entry(&key)).transpose()?);
     Ok(())
@@ -190,7 +194,7 @@ pub(crate) fn remove_due(
             continue;
         };
         removed += store.quietly_if_foreign(db, key, |store| {
-            let copies = &CopyArena::default();
+            let copies = &ReplyArena::default();
             let mut on = WriteContext { store, copies, db, revision, now_ms, name: "", seed: 0 };
             remove_due_of(&mut on, key, budget - removed)
         })?;
@@ -205,10 +209,10 @@ fn remove_due_of(
     budget: usize,
 ) -> Result<usize, EngineError> {
     let wrong = |_: EarlyExit| damaged("index of hashes with fields that expire");
-    let (mut hash, mut removed) = (Editor::open(on, key, Kind::Hash).map_err(wrong)?, 0);
+    let (mut hash, mut removed) = (CollectionEditor::open(on, key, Kind::Hash).map_err(wrong)?, 0);
     // If the hash is empty here, the key itself had expired: opening it has removed the key and its
     // index entry.
-    if let Some(LargeMeta { object, .. }) = hash.spread() {
+    if let Some(CollectionMeta { object, .. }) = hash.spread() {
         let until = by_time(object, on.now_ms.saturating_add(1));
         let from = by_time(object, 0);
         let due = first_keys(on.store, from.as_slice(), until.as_slice(), budget)?;

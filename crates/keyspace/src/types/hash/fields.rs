@@ -9,16 +9,16 @@ use quorate_engine::EngineError;
 
 use super::expiry;
 use crate::context::applying::WriteContext;
-use crate::context::expiry::Time;
+use crate::context::expiry::TimeArg;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::store::event::Event;
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::store::event::KeyspaceEvent;
 use crate::types::dictionary;
-use crate::types::editing::Editor;
+use crate::types::editing::CollectionEditor;
 
 /// What happens to the expiry of the fields.
 #[derive(Clone, Copy, PartialEq)]
-enum Lifetime {
+enum FieldExpiry {
     Keep,
     Persist,
     Until(u64),
@@ -34,7 +34,7 @@ enum CommandKind {
 /// The options of HSETEX and HGETEX, which may come in any order.
 #[derive(Default)]
 struct Options {
-    lifetime: Option<Lifetime>,
+    lifetime: Option<FieldExpiry>,
     /// Whether all fields must exist (FXX), or none (FNX).
     fields_exist: Option<bool>,
     /// Whether the key must exist (XX) or must not (NX), as in Valkey.
@@ -46,14 +46,14 @@ struct Options {
 impl Options {
     fn parse(on: &WriteContext<'_>, args: Args<'_>, verb: CommandKind) -> Result<Self, EarlyExit> {
         let (untimed, means) = match verb {
-            CommandKind::Set => ("KEEPTTL", Lifetime::Keep),
-            CommandKind::Get => ("PERSIST", Lifetime::Persist),
+            CommandKind::Set => ("KEEPTTL", FieldExpiry::Keep),
+            CommandKind::Get => ("PERSIST", FieldExpiry::Persist),
         };
         let only_one = |of: &str| wrong(&format!("Only one of {of} arguments can be specified"));
         let (mut options, mut at) = (Self::default(), 2);
         while let Some(word) = args.get(at) {
             let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-            let time = Time::of_option(word, args.at(at + 1));
+            let time = TimeArg::of_option(word, args.at(at + 1));
             at += 1;
             if is("FIELDS") {
                 if !options.fields.is_empty() {
@@ -67,7 +67,7 @@ impl Options {
                 if at == args.len() {
                     return Err(wrong("missing expire time"));
                 }
-                options.lifetime = Some(Lifetime::Until(super::times::deadline(on, time)?));
+                options.lifetime = Some(FieldExpiry::Until(super::times::deadline(on, time)?));
                 at += 1;
             } else if is(untimed) {
                 options.lifetime = Some(means);
@@ -107,31 +107,31 @@ fn wrong(text: &str) -> EarlyExit {
 /// Returns the event to emit, or `None` if nothing has changed.
 fn give(
     on: &mut WriteContext<'_>,
-    hash: &mut Editor<'_>,
+    hash: &mut CollectionEditor<'_>,
     field: &[u8],
-    lifetime: Lifetime,
-) -> Result<Option<Event>, EngineError> {
+    lifetime: FieldExpiry,
+) -> Result<Option<KeyspaceEvent>, EngineError> {
     let name = match lifetime {
-        Lifetime::Keep => None,
-        Lifetime::Persist => expiry::forget(on, hash, field)?.then_some("hpersist"),
-        Lifetime::Until(expire_ms) if expire_ms > on.expiry_clock() => {
+        FieldExpiry::Keep => None,
+        FieldExpiry::Persist => expiry::forget(on, hash, field)?.then_some("hpersist"),
+        FieldExpiry::Until(expire_ms) if expire_ms > on.expiry_clock() => {
             expiry::set(on, hash, field, expire_ms)?;
             Some("hexpire")
         }
-        Lifetime::Until(_) => {
+        FieldExpiry::Until(_) => {
             expiry::forget(on, hash, field)?;
             hash.remove(on, field)?.then_some("hdel")
         }
     };
-    Ok(name.map(Event::hash))
+    Ok(name.map(KeyspaceEvent::hash))
 }
 
 /// HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT ... | PXAT ... | KEEPTTL]
 /// FIELDS numfields field value [field value ...].
-pub(crate) fn hsetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hsetex(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let options = Options::parse(on, args, CommandKind::Set)?;
     let pairs = options.fields.step_by(2).map(|at| (args.at(at), args.at(at + 1)));
-    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
+    let mut hash = CollectionEditor::open(on, args.at(1), Kind::Hash)?;
     let mut fits = options.key_exists.is_none_or(|wanted| wanted == (hash.len() > 0));
     for (field, _) in pairs.clone() {
         expiry::settle(on, &mut hash, field)?;
@@ -139,14 +139,14 @@ pub(crate) fn hsetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             fits &= hash.get(on, field)?.is_some() == wanted;
         }
     }
-    let (lifetime, mut event) = (options.lifetime.unwrap_or(Lifetime::Persist), None);
+    let (lifetime, mut event) = (options.lifetime.unwrap_or(FieldExpiry::Persist), None);
     for (field, value) in pairs.filter(|_| fits) {
         hash.put(on, field, value)?;
         event = give(on, &mut hash, field, lifetime)?;
     }
     // Clearing the expiry is part of setting a field, so it emits no `hpersist` event.
-    let event = event.filter(|_| lifetime != Lifetime::Persist);
-    hash.close_with(on, &[fits.then_some(Event::hash("hset")), event])?;
+    let event = event.filter(|_| lifetime != FieldExpiry::Persist);
+    hash.close_with(on, &[fits.then_some(KeyspaceEvent::hash("hset")), event])?;
     Ok(Reply::Int(fits.into()))
 }
 
@@ -154,10 +154,10 @@ pub(crate) fn hsetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 /// that changes the field, `event` is set to the event to emit.
 fn get_and_give(
     on: &mut WriteContext<'_>,
-    hash: &mut Editor<'_>,
+    hash: &mut CollectionEditor<'_>,
     field: &[u8],
-    lifetime: Lifetime,
-    event: &mut Option<Event>,
+    lifetime: FieldExpiry,
+    event: &mut Option<KeyspaceEvent>,
 ) -> Result<Reply, EngineError> {
     expiry::settle(on, hash, field)?;
     let value = hash.get(on, field)?.map(|value| dictionary::reply(&value, on.copies));
@@ -168,11 +168,12 @@ fn get_and_give(
 
 /// HGETEX key [EX seconds | PX milliseconds | EXAT ... | PXAT ... | PERSIST] FIELDS numfields field
 /// [field ...].
-pub(crate) fn hgetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
+pub(crate) fn hgetex(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
+    let mut hash = CollectionEditor::open(on, args.at(1), Kind::Hash)?;
     let options = Options::parse(on, args, CommandKind::Get)?;
-    let lifetime = options.lifetime.unwrap_or(Lifetime::Keep);
-    let removes = matches!(lifetime, Lifetime::Until(expire_ms) if expire_ms <= on.expiry_clock());
+    let lifetime = options.lifetime.unwrap_or(FieldExpiry::Keep);
+    let removes =
+        matches!(lifetime, FieldExpiry::Until(expire_ms) if expire_ms <= on.expiry_clock());
     // A repeated field shares its first reply, because a copy per mention could fill the memory.
     let mut known = BTreeMap::<&[u8], Reply>::new();
     let (mut values, mut event) = (Vec::with_capacity(options.fields.len()), None);
@@ -192,10 +193,10 @@ pub(crate) fn hgetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HGETDEL key FIELDS numfields field [field ...].
-pub(crate) fn hgetdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
+pub(crate) fn hgetdel(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
+    let mut hash = CollectionEditor::open(on, args.at(1), Kind::Hash)?;
     let fields = super::times::fields(args, 2, "Number of fields must be a positive integer")?;
-    let (over, mut event) = (Lifetime::Until(0), None);
+    let (over, mut event) = (FieldExpiry::Until(0), None);
     let values = fields.map(|field| get_and_give(on, &mut hash, field, over, &mut event));
     let values = values.collect::<Result<_, _>>()?;
     hash.close_with(on, &[event])?;

@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::FoundValue;
 
 use super::expiry::ExpiredFields;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::layout::list_reply::ListReply;
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::layout::list_reply::ListReplyBuilder;
 use crate::layout::record::Record;
 use crate::store::chance::SplitMix;
-use crate::types::dictionary::{self, Dictionary, Element};
+use crate::types::dictionary::{self, CollectionView, Element};
 use crate::types::random;
 use crate::types::scan;
 
@@ -38,9 +38,9 @@ fn of_field(
     args: Args<'_>,
     missing: Reply,
     reply: impl FnOnce(&FoundValue<'_>) -> Reply,
-) -> Outcome {
+) -> CommandResult {
     let Some(record) = find(on, args)? else { return Ok(missing) };
-    let found = Dictionary::of(on.reader, &record)?.get(args.at(2))?;
+    let found = CollectionView::of(on.reader, &record)?.get(args.at(2))?;
     match found {
         Some(value) if !ExpiredFields::of(on, &record).has(args.at(2))? => Ok(reply(&value)),
         _ => Ok(missing),
@@ -48,24 +48,24 @@ fn of_field(
 }
 
 /// HGET key field.
-pub(crate) fn hget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hget(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     of_field(on, args, Reply::Nil, |value| dictionary::reply(value, on.copies))
 }
 
 /// HEXISTS key field.
-pub(crate) fn hexists(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hexists(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     of_field(on, args, Reply::Int(0), |_| Reply::Int(1))
 }
 
 /// HSTRLEN key field.
-pub(crate) fn hstrlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hstrlen(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     of_field(on, args, Reply::Int(0), |value| length(value.len()))
 }
 
 /// HMGET key field [field ...].
-pub(crate) fn hmget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hmget(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let record = find(on, args)?;
-    let hash = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
+    let hash = record.as_ref().map(|record| CollectionView::of(on.reader, record)).transpose()?;
     let gone = record.as_ref().map(|record| ExpiredFields::of(on, record));
     Ok(dictionary::reply_each(hash.as_ref(), args, |field, found| {
         let is_gone = gone.as_ref().map_or(Ok(false), |gone| gone.has(field))?;
@@ -75,10 +75,10 @@ pub(crate) fn hmget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HLEN key.
-pub(crate) fn hlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hlen(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(record) = find(on, args)? else { return Ok(Reply::Int(0)) };
     let gone = ExpiredFields::of(on, &record).all()?.len() as u64;
-    let count = Dictionary::of(on.reader, &record)?.len().saturating_sub(gone);
+    let count = CollectionView::of(on.reader, &record)?.len().saturating_sub(gone);
     Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
 }
 
@@ -86,13 +86,13 @@ pub(crate) fn hlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 fn each(
     on: &ReadContext<'_>,
     args: Args<'_>,
-    shape: Shape,
-    take: impl Fn(&mut ListReply<'_>, &[u8], &FoundValue<'_>),
-) -> Outcome {
+    shape: ReplyShape,
+    take: impl Fn(&mut ListReplyBuilder<'_>, &[u8], &FoundValue<'_>),
+) -> CommandResult {
     let mut list = on.list_reply(shape);
     if let Some(record) = find(on, args)? {
         let gone = ExpiredFields::of(on, &record).all()?;
-        Dictionary::of(on.reader, &record)?.visit(&mut |field, value| {
+        CollectionView::of(on.reader, &record)?.visit(&mut |field, value| {
             if !gone.contains(field) {
                 take(&mut list, field, value);
             }
@@ -103,25 +103,25 @@ fn each(
 }
 
 /// HGETALL key.
-pub(crate) fn hgetall(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    each(on, args, Shape::Map, |list, field, value| {
+pub(crate) fn hgetall(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
+    each(on, args, ReplyShape::Map, |list, field, value| {
         list.push(field);
         list.push_value(value);
     })
 }
 
 /// HKEYS key.
-pub(crate) fn hkeys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    each(on, args, Shape::Array, |list, field, _| list.push(field))
+pub(crate) fn hkeys(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
+    each(on, args, ReplyShape::Array, |list, field, _| list.push(field))
 }
 
 /// HVALS key.
-pub(crate) fn hvals(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    each(on, args, Shape::Array, |list, _, value| list.push_value(value))
+pub(crate) fn hvals(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
+    each(on, args, ReplyShape::Array, |list, _, value| list.push_value(value))
 }
 
 /// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES].
-pub(crate) fn hscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hscan(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let gone = on.peek(args.at(1))?.map(|record| ExpiredFields::of(on, &record));
     scan::elements(on, args, Kind::Hash, |field, value, found| {
         if !gone.as_ref().map_or(Ok(false), |gone| gone.has(field))? {
@@ -136,7 +136,7 @@ pub(crate) fn hscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 /// many fields and allows repeats.
 fn draw_without(
     on: &ReadContext<'_>,
-    (hash, gone): (&Dictionary<'_>, &BTreeSet<Vec<u8>>),
+    (hash, gone): (&CollectionView<'_>, &BTreeSet<Vec<u8>>),
     count: i64,
     cost: random::DrawCost,
     chance: &mut SplitMix,
@@ -164,7 +164,7 @@ fn draw_without(
 }
 
 /// HRANDFIELD key [count [WITHVALUES]].
-pub(crate) fn hrandfield(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hrandfield(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let count = args.get(2).map(number::parse_or_error).transpose()?;
     let with_values = match args.get(3) {
         None => false,
@@ -175,7 +175,7 @@ pub(crate) fn hrandfield(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = record else {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
-    let hash = Dictionary::of(on.reader, &record)?;
+    let hash = CollectionView::of(on.reader, &record)?;
     let cost = on.draw(count, hash.len())?;
     let mut chance = SplitMix::new(on.random());
     let gone = ExpiredFields::of(on, &record).all()?;

@@ -7,14 +7,14 @@ use quorate_api::{Args, CommandId, Kind, Reply};
 
 use super::expiry::{self, ExpiredFields};
 use crate::context::applying::WriteContext;
-use crate::context::expiry::Conditions;
-use crate::context::expiry::{Time, TimeBase, Unit, rounded_seconds};
+use crate::context::expiry::ExpireFlags;
+use crate::context::expiry::{TimeArg, TimeBase, Unit, rounded_seconds};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::store::event::Event;
-use crate::types::dictionary::Dictionary;
-use crate::types::editing::Editor;
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::store::event::KeyspaceEvent;
+use crate::types::dictionary::CollectionView;
+use crate::types::editing::CollectionEditor;
 
 /// The reply for a field that does not exist.
 const NO_FIELD: i64 = -2;
@@ -59,12 +59,12 @@ fn fields_before<'a>(
 }
 
 /// The event called `name`, if any field had this `outcome`.
-fn event_for(replies: &[Reply], outcome: i64, name: &'static str) -> Option<Event> {
-    replies.contains(&Reply::Int(outcome)).then_some(Event::hash(name))
+fn event_for(replies: &[Reply], outcome: i64, name: &'static str) -> Option<KeyspaceEvent> {
+    replies.contains(&Reply::Int(outcome)).then_some(KeyspaceEvent::hash(name))
 }
 
 /// The time at which fields are to expire. It may be in the past.
-pub(super) fn deadline(on: &WriteContext<'_>, time: Time<'_>) -> Result<u64, EarlyExit> {
+pub(super) fn deadline(on: &WriteContext<'_>, time: TimeArg<'_>) -> Result<u64, EarlyExit> {
     if number::parse(time.text).is_some_and(|number| number < 0) {
         return Err(Reply::err("invalid expire time, must be >= 0").into());
     }
@@ -73,7 +73,7 @@ pub(super) fn deadline(on: &WriteContext<'_>, time: Time<'_>) -> Result<u64, Ear
 
 /// HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT key time [NX | XX | GT | LT] FIELDS numfields field
 /// [field ...].
-pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> CommandResult {
     let (unit, origin) = match id {
         CommandId::Hpexpire => (Unit::Milliseconds, TimeBase::Timestamp),
         CommandId::Hexpireat => (Unit::Seconds, TimeBase::Epoch),
@@ -89,10 +89,10 @@ pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) 
     } else {
         (None, 3..args.len())
     };
-    let conditions = Conditions::parse(condition.into_iter())?;
+    let conditions = ExpireFlags::parse(condition.into_iter())?;
     let fields = fields_before(args, named, NO_FIELDS)?;
-    let expire_ms = deadline(on, Time { text: args.at(2), unit, origin })?;
-    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
+    let expire_ms = deadline(on, TimeArg { text: args.at(2), unit, origin })?;
+    let mut hash = CollectionEditor::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for field in fields {
         expiry::settle(on, &mut hash, field)?;
@@ -116,9 +116,9 @@ pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) 
 }
 
 /// HPERSIST key FIELDS numfields field [field ...].
-pub(crate) fn hpersist(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hpersist(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let fields = fields(args, 2, NO_FIELDS)?;
-    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
+    let mut hash = CollectionEditor::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for field in fields {
         expiry::settle(on, &mut hash, field)?;
@@ -136,12 +136,12 @@ pub(crate) fn hpersist(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HTTL, HPTTL, HEXPIRETIME, HPEXPIRETIME key FIELDS numfields field [field ...].
-pub(crate) fn httl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn httl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> CommandResult {
     let fields = fields(args, 2, NO_FIELDS)?;
     let Some(record) = on.find_kind(args.at(1), Kind::Hash)? else {
         return Ok(Reply::Array(fields.map(|_| Reply::Int(NO_FIELD)).collect()));
     };
-    let (hash, gone) = (Dictionary::of(on.reader, &record)?, ExpiredFields::of(on, &record));
+    let (hash, gone) = (CollectionView::of(on.reader, &record)?, ExpiredFields::of(on, &record));
     let is_absolute = matches!(id, CommandId::Hexpiretime | CommandId::Hpexpiretime);
     let origin = if is_absolute { TimeBase::Epoch } else { TimeBase::Timestamp };
     let in_seconds = matches!(id, CommandId::Httl | CommandId::Hexpiretime);

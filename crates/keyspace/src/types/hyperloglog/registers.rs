@@ -17,10 +17,10 @@ const LANES: usize = 128;
 const _: () = assert!(3 * GROUPS == DENSE_BYTES && REGISTERS.is_multiple_of(LANES));
 const _: () = assert!(REGISTERS / LANES <= u8::MAX as usize, "a lane's counter can't overflow");
 
-type Planes = [[u8; GROUPS]; PLANES];
+type RegisterPlanes = [[u8; GROUPS]; PLANES];
 
 /// All registers, decoded to one byte each.
-pub(super) struct Registers(Planes);
+pub(super) struct Registers(RegisterPlanes);
 
 impl Registers {
     pub(super) const ZERO: Self = Self([[0; GROUPS]; PLANES]);
@@ -56,7 +56,7 @@ impl Registers {
 }
 
 #[multiversion(targets("x86_64+avx+avx2"))]
-fn merge(planes: &mut Planes, groups: &[[u8; 3]]) {
+fn merge(planes: &mut RegisterPlanes, groups: &[[u8; 3]]) {
     let [a, b, c, d] = planes;
     for ((((a, b), c), d), [low, middle, high]) in a.iter_mut().zip(b).zip(c).zip(d).zip(groups) {
         *a = (low & MASK).max(*a);
@@ -67,7 +67,7 @@ fn merge(planes: &mut Planes, groups: &[[u8; 3]]) {
 }
 
 #[multiversion(targets("x86_64+avx+avx2"))]
-fn pack(planes: &Planes, groups: &mut [[u8; 3]]) {
+fn pack(planes: &RegisterPlanes, groups: &mut [[u8; 3]]) {
     let [a, b, c, d] = planes;
     for ((((a, b), c), d), [low, middle, high]) in a.iter().zip(b).zip(c).zip(d).zip(groups) {
         *low = a | b << 6;

@@ -11,7 +11,7 @@
 use quorate_api::{Reply, ReplyError};
 
 use super::registers::Registers;
-use super::sparse::{self, SparseWriter, Window};
+use super::sparse::{self, RewriteWindow, SparseWriter};
 use crate::context::stop::EarlyExit;
 
 /// How many registers there are.
@@ -139,7 +139,7 @@ impl<'a> Sketch<'a> {
 
     fn sparse_with(self, seen: &[(usize, u8)]) -> Result<Update, EarlyExit> {
         let ends = [seen.first(), seen.last()].map(|end| end.map_or(0, |(index, _)| *index));
-        let window = Window::around(self.registers, ends).ok_or_else(damaged)?;
+        let window = RewriteWindow::around(self.registers, ends).ok_or_else(damaged)?;
         let (rest, behind) = self.registers.split_at(window.bytes.end);
         let (before, inside) = rest.split_at(window.bytes.start);
         let (mut runs, mut at, mut is_changed) = (SparseWriter::after(before), window.index, false);

@@ -53,14 +53,14 @@ pub(super) fn runs(bytes: &[u8]) -> impl Iterator<Item = Run> {
 }
 
 /// The runs that must be encoded again if the registers from `first` to `last` change.
-pub(super) struct Window {
+pub(super) struct RewriteWindow {
     /// The position of these runs in the encoding.
     pub(super) bytes: Range<usize>,
     /// The register at which the first of these runs begins.
     pub(super) index: usize,
 }
 
-impl Window {
+impl RewriteWindow {
     /// Finds a window such that the result is canonical if the bytes around it are copied. Returns
     /// `None` if the runs do not add up to `REGISTERS`.
     pub(super) fn around(bytes: &[u8], [first, last]: [usize; 2]) -> Option<Self> {

@@ -3,7 +3,7 @@
 use super::MERGE_RECORDS;
 use super::registers::Registers;
 use super::sketch::{self, REGISTERS, Sketch, Update};
-use crate::keyspace::Read;
+use crate::keyspace::ReadOutcome;
 use crate::store::chance::SplitMix;
 use crate::testing::{TestKeyspace, audit, play, show};
 
@@ -155,7 +155,9 @@ fn a_count_is_computed_once_for_each_value_of_a_key() {
         let mut play = TestKeyspace::in_format(format);
         let count = |play: &TestKeyspace| {
             let before = play.keyspace.spent().records;
-            let Read::Reply(reply) = play.read("PFCOUNT p") else { panic!("nothing expires") };
+            let ReadOutcome::Reply(reply) = play.read("PFCOUNT p") else {
+                panic!("nothing expires")
+            };
             (show(&reply), play.keyspace.spent().records - before >= MERGE_RECORDS)
         };
         let names = String::from_iter((0..2000).map(|n| format!(" e{n}")));

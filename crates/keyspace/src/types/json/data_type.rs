@@ -2,16 +2,16 @@
 
 use quorate_api::{Kind, Reply};
 use quorate_json::Value;
-use quorate_rdb::{self as rdb, Piece};
+use quorate_rdb::{self as rdb, ValuePiece};
 
 use super::work;
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
-use crate::layout::record::Head;
-use crate::types::data_type::DataType;
-use crate::types::restoring::{Elements, ReplaceMode, Target};
+use crate::layout::record::RecordHeader;
+use crate::types::data_type::TypeOps;
+use crate::types::restoring::{ReplaceMode, TargetKey, ValueArgs};
 
-pub(crate) const TYPE: DataType = DataType {
+pub(crate) const TYPE: TypeOps = TypeOps {
     read: None,
     encoding: |_| "raw",
     records_beside: |_, _, _| Ok(Vec::new()),
@@ -22,7 +22,7 @@ pub(crate) const TYPE: DataType = DataType {
     rdb_elements: |_, _| Ok(Some(1)),
     next_piece: |cursor, _, record| {
         cursor.is_over = true;
-        Ok(Some(Piece::Json(Value::from_trusted(record.payload()).to_document())))
+        Ok(Some(ValuePiece::Json(Value::from_trusted(record.payload()).to_document())))
     },
     next_group_part: |_, _, _| Ok(None),
     are_valid: |elements| elements.args.len() == elements.first + 1,
@@ -31,13 +31,13 @@ pub(crate) const TYPE: DataType = DataType {
 
 fn restore(
     on: &mut WriteContext<'_>,
-    Target { place, old, expire_ms }: Target<'_>,
-    elements: Elements<'_>,
+    TargetKey { place, old, expire_ms }: TargetKey<'_>,
+    elements: ValueArgs<'_>,
 ) -> Result<(), EarlyExit> {
     // A document has only one piece, so nothing can be appended.
     let ReplaceMode::Replaced(old) = old else { return Err(Reply::syntax().into()) };
     let bytes = elements.args.at(elements.first);
     work::in_write(on, |_, budget| Ok(quorate_json::validate(bytes, budget)?))?;
-    let head = Head { expire_ms, ..Head::new(Kind::Json, on.revision) };
+    let head = RecordHeader { expire_ms, ..RecordHeader::new(Kind::Json, on.revision) };
     Ok(on.store.write_whole(&place, old.as_ref(), head, bytes)?)
 }

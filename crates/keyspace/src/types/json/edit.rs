@@ -6,13 +6,13 @@
 use quorate_api::{Args, CommandId as Id, Reply};
 use quorate_json::limits::{DOCUMENT_BYTES_MAX, TEXT_BYTES_MAX};
 use quorate_json::write::{self, Change, Target, TrimRange};
-use quorate_json::{Budget, Dialect, Document, Error, Path, PerMatch, PrintOptions};
+use quorate_json::{Budget, Dialect, Document, Error, MatchResults, Path, PrintOptions};
 
 use super::replies::{count, missing_key, no_match};
 use super::{arguments, root, stored};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 
 /// The change to the key, and the reply.
 type EditResult = Result<(Change, Reply), EarlyExit>;
@@ -22,7 +22,7 @@ pub(super) fn edit(
     id: Id,
     args: Args<'_>,
     budget: &mut Budget,
-) -> Outcome {
+) -> CommandResult {
     if id == Id::JsonArrpop {
         arguments::refuse_format(args, 2)?;
     }
@@ -42,7 +42,7 @@ pub(super) fn edit(
         None => return Err(missing_key()),
     };
     let target = Target { root: root(&record)?, path: &path, bytes_max: DOCUMENT_BYTES_MAX };
-    let counted = |outcome: write::Outcome<usize>| (outcome.change, count(outcome.result));
+    let counted = |outcome: write::CommandResult<usize>| (outcome.change, count(outcome.result));
     let (event, (change, reply)) = match id {
         Id::JsonDel | Id::JsonForget => ("json.del", counted(write::delete(target, budget)?)),
         Id::JsonClear => ("json.clear", counted(write::clear(target, budget)?)),
@@ -66,10 +66,10 @@ pub(super) fn edit(
 
 /// Builds the reply for the dialect of `path`. `expected` names the type for the error message.
 fn shape<T>(
-    outcome: write::Outcome<PerMatch<T>>,
+    outcome: write::CommandResult<MatchResults<T>>,
     path: &Path,
     expected: &str,
-    reply_for: &mut dyn FnMut(T) -> Outcome,
+    reply_for: &mut dyn FnMut(T) -> CommandResult,
 ) -> EditResult {
     if path.dialect() == Dialect::Legacy {
         let last = outcome.result.into_iter().flatten().next_back();

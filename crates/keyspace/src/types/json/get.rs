@@ -7,10 +7,10 @@ use quorate_json::{Budget, Error, PrintOptions, read};
 use super::{arguments, root};
 use crate::context::budget::reply_too_large;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, wrong_arity};
 
 /// JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [path ...].
-pub(super) fn get(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn get(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> CommandResult {
     let mut options = compact(on);
     let mut paths = Vec::new();
     let mut path_bytes = 0;
@@ -40,7 +40,7 @@ pub(super) fn get(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> 
 }
 
 /// JSON.MGET key [key ...] path. A key without a document or without the path yields null.
-pub(super) fn mget(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn mget(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> CommandResult {
     let paths = [arguments::path(args.get(args.len() - 1), budget)?];
     let mut replies = Vec::new();
     for key in args.iter_from(1).take(args.len() - 2) {
@@ -60,7 +60,7 @@ fn compact(on: &ReadContext<'_>) -> PrintOptions<'static> {
     PrintOptions { bytes_max: on.budgeted.reply_bytes(), ..PrintOptions::default() }
 }
 
-fn text_reply(on: &ReadContext<'_>, text: Result<Vec<u8>, Error>) -> Outcome {
+fn text_reply(on: &ReadContext<'_>, text: Result<Vec<u8>, Error>) -> CommandResult {
     let text = match text {
         Err(Error::TextTooLarge(..TEXT_BYTES_MAX)) => return Err(reply_too_large().into()),
         text => text?,

@@ -12,7 +12,7 @@ use quorate_json::{Budget, Content, Dialect, Document, Number, Path, Value};
 use super::replies::{count, missing_key, missing_path, no_match};
 use super::{arguments, root};
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 
 const HELP: [&str; 2] = [
     "MEMORY <key> [path] - Return the stored size of each value at the path, in bytes.",
@@ -20,7 +20,7 @@ const HELP: [&str; 2] = [
 ];
 
 /// JSON.DEBUG MEMORY key \[path\] | HELP.
-pub(super) fn debug(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn debug(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> CommandResult {
     if args.at(1).eq_ignore_ascii_case(b"MEMORY") {
         inspect(on, Id::JsonDebug, args.inner(1), budget)
     } else if args.at(1).eq_ignore_ascii_case(b"HELP") {
@@ -35,7 +35,7 @@ pub(super) fn inspect(
     id: Id,
     args: Args<'_>,
     budget: &mut Budget,
-) -> Outcome {
+) -> CommandResult {
     let args_max = if id == Id::JsonArrindex { 6 } else { 3 };
     if !(2..=args_max).contains(&args.len()) {
         return Ok(wrong_arity(on.name));
@@ -45,7 +45,7 @@ pub(super) fn inspect(
     let start = arguments::index(args, 4)?.unwrap_or(0);
     let range = SearchRange { start, stop: arguments::index(args, 5)?.unwrap_or(0) };
     let Some(record) = on.find(args.at(1))? else { return without_key(id, &path) };
-    let mut inspection = Inspection { on, id, wanted, range, budget };
+    let mut inspection = ReadCommand { on, id, wanted, range, budget };
     if path.dialect() == Dialect::Legacy {
         return match path.first(root(&record)?, inspection.budget)? {
             Some(value) => inspection.describe(value)?.ok_or_else(|| mismatch(id, &path, value)),
@@ -61,7 +61,7 @@ pub(super) fn inspect(
     Ok(Reply::Array(replies))
 }
 
-fn without_key(id: Id, path: &Path) -> Outcome {
+fn without_key(id: Id, path: &Path) -> CommandResult {
     match (id, path.dialect()) {
         (Id::JsonDebug, Dialect::Legacy) => Ok(Reply::Int(0)),
         (Id::JsonDebug, Dialect::JsonPath) => Ok(Reply::Array(Vec::new())),
@@ -86,7 +86,7 @@ fn mismatch(id: Id, path: &Path, found: Value<'_>) -> EarlyExit {
     Reply::error(ErrorCode::WrongType, text).into()
 }
 
-struct Inspection<'a> {
+struct ReadCommand<'a> {
     on: &'a ReadContext<'a>,
     id: Id,
     /// The value that JSON.ARRINDEX searches for within `range`.
@@ -95,7 +95,7 @@ struct Inspection<'a> {
     budget: &'a mut Budget,
 }
 
-impl Inspection<'_> {
+impl ReadCommand<'_> {
     /// Returns the result for one match, or `None` if the command does not apply to its type.
     fn describe(&mut self, value: Value<'_>) -> Result<Option<Reply>, EarlyExit> {
         Ok(Some(match (self.id, value.content(), &self.wanted) {
@@ -117,7 +117,7 @@ impl Inspection<'_> {
     }
 
     /// Converts a value inside `depth` containers for JSON.RESP.
-    fn nested(&mut self, value: Value<'_>, depth: usize) -> Outcome {
+    fn nested(&mut self, value: Value<'_>, depth: usize) -> CommandResult {
         self.reserve(0)?;
         Ok(match value.content() {
             Content::Null => Reply::Nil,
@@ -149,7 +149,7 @@ impl Inspection<'_> {
         })
     }
 
-    fn string(&mut self, bytes: &[u8]) -> Outcome {
+    fn string(&mut self, bytes: &[u8]) -> CommandResult {
         self.reserve(bytes.len())?;
         Ok(self.on.copies.uncounted_reply(bytes))
     }

@@ -10,7 +10,7 @@ use quorate_json::{Budget, Document, Value};
 
 use super::{arguments, memory, root, stored};
 use crate::context::applying::WriteContext;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 use crate::layout::record::{Record, RecordSummary};
 
 /// The first cluster format with [`MemberOrder::Sequential`].
@@ -23,7 +23,7 @@ enum Operation {
 }
 
 /// JSON.SET key path value [NX | XX].
-pub(super) fn set(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn set(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget) -> CommandResult {
     arguments::refuse_format(args, 4)?;
     let condition = match args.len() {
         4 => Condition::Always,
@@ -35,7 +35,11 @@ pub(super) fn set(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget
 }
 
 /// JSON.MERGE key path value.
-pub(super) fn merge(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn merge(
+    on: &mut WriteContext<'_>,
+    args: Args<'_>,
+    budget: &mut Budget,
+) -> CommandResult {
     budget.charge_bytes(args.at(3).len())?;
     on.store.metered().keep_reply(memory::merge_bytes(args.at(3)))?;
     let order = if on.store.format() >= SEQUENTIAL_MERGE_FORMAT {
@@ -52,7 +56,7 @@ fn write_one(
     event: &'static str,
     args: Args<'_>,
     budget: &mut Budget,
-) -> Outcome {
+) -> CommandResult {
     let record = on.find(&on.place(args.at(1)))?;
     let current = record.as_ref().map(root).transpose()?;
     let change = change(current, operation, [args.at(2), args.at(3)], budget)?;
@@ -63,7 +67,11 @@ fn write_one(
 
 /// JSON.MSET key path value [key path value ...]. Each write sees the earlier ones, and nothing is
 /// stored until all of them have succeeded.
-pub(super) fn mset(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn mset(
+    on: &mut WriteContext<'_>,
+    args: Args<'_>,
+    budget: &mut Budget,
+) -> CommandResult {
     if args.len() % 3 != 1 {
         return Ok(wrong_arity(on.name));
     }

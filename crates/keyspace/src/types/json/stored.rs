@@ -7,9 +7,9 @@ use quorate_json::write::Change;
 
 use crate::context::applying::WriteContext;
 use crate::context::stop::{EarlyExit, wrong_type};
-use crate::layout::record::{Head, Record, RecordSummary};
+use crate::layout::record::{Record, RecordHeader, RecordSummary};
 use crate::store::ElementCleanup;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 
 /// Returns the document in `record` in constant time, or the WRONGTYPE error for another type.
 pub(crate) fn root<'a>(record: &'a Record<'_>) -> Result<Value<'a>, EarlyExit> {
@@ -36,10 +36,10 @@ pub(super) fn save(
         }
         (Change::Store(document), _) => {
             let expire_ms = old.and_then(RecordSummary::expire_ms);
-            let head = Head { expire_ms, ..Head::new(Kind::Json, on.revision) };
+            let head = RecordHeader { expire_ms, ..RecordHeader::new(Kind::Json, on.revision) };
             on.store.write_whole(&place, old, head, document.root().as_bytes())?;
         }
     }
-    on.notify(&place, Event::json(event));
+    on.notify(&place, KeyspaceEvent::json(event));
     Ok(())
 }

@@ -4,10 +4,10 @@ use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_rdb::{CommandBuilder, document};
 
-use crate::context::budget::{Budget, reply_too_large};
+use crate::context::budget::{ReadBudget, reply_too_large};
 use crate::layout::revision::EntryContext;
 use crate::testing::{TestKeyspace, play_on, show, words};
-use crate::{Keyspace, Read, Sizes};
+use crate::{KeySizes, Keyspace, ReadOutcome};
 
 fn call(line: &str) -> (&'static quorate_api::Spec, OwnedArgs) {
     let args = OwnedArgs::new(words(line));
@@ -190,7 +190,7 @@ fn long_commands_leave_the_event_loop_and_short_ones_do_not() {
     }
     assert_eq!(interruption(&mut play, "JSON.ARRAPPEND k $ 1", Keyspace::limit_work), None);
     let (spec, args) = call("JSON.GET k");
-    let read = play.keyspace.read(&Budget::of_a_turn(), play.now_ms, 0, spec, args.as_args());
+    let read = play.keyspace.read(&ReadBudget::of_a_turn(), play.now_ms, 0, spec, args.as_args());
     assert!(matches!(read, Err(EngineError::Deferred(DeferReason::OverBudget))));
 }
 
@@ -215,7 +215,9 @@ fn writes_that_multiply_their_input_respect_the_memory_limit() {
         format!("JSON.MERGE k $ {{{}}}", members.join(",")),
     ] {
         let (spec, args) = call(&line);
-        assert!(play.keyspace.memory_bound(0, spec, args.as_args(), Sizes::GrownBy(0)) > 400_000);
+        assert!(
+            play.keyspace.memory_bound(0, spec, args.as_args(), KeySizes::GrownBy(0)) > 400_000
+        );
         let exceeded = interruption(&mut play, &line, |trial| trial.limit_memory(100_000));
         assert_eq!(exceeded, Some(DeferReason::OverMemory), "{line:.40}");
     }
@@ -228,9 +230,9 @@ fn a_reply_that_repeats_a_value_is_refused_beyond_its_memory() {
     for line in lines.into_iter().chain([format!("JSON.MGET {}$", "k ".repeat(200))]) {
         let (spec, args) = call(&line);
         let is_refused = |bytes| {
-            let budget = Budget::of_memory(bytes);
+            let budget = ReadBudget::of_memory(bytes);
             let read = play.keyspace.read(&budget, play.now_ms, 0, spec, args.as_args());
-            matches!(read.unwrap(), Read::Reply(reply) if reply == reply_too_large())
+            matches!(read.unwrap(), ReadOutcome::Reply(reply) if reply == reply_too_large())
         };
         assert!(is_refused(100_000) && !is_refused(300_000), "{line:.20}");
     }

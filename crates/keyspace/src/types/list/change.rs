@@ -8,12 +8,12 @@ use std::ops::{ControlFlow, Range};
 
 use quorate_api::{Args, CommandId as Id, Reply};
 
-use super::{End, ListEditor, negatable, place_of, range_of};
+use super::{ListEditor, ListEnd, negatable, place_of, range_of};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::patience::BlockTimeout;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::store::event::Event;
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::store::event::KeyspaceEvent;
 use crate::types::returns::with_former_expiry;
 
 /// From this cluster format on, LREM closes gaps from both ends of a list, and refuses `i64::MIN`
@@ -24,17 +24,17 @@ fn length(count: u64) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-fn pushed(end: End) -> Event {
-    Event::list(if end == End::Left { "lpush" } else { "rpush" })
+fn pushed(end: ListEnd) -> KeyspaceEvent {
+    KeyspaceEvent::list(if end == ListEnd::Left { "lpush" } else { "rpush" })
 }
 
-fn popped(end: End) -> Event {
-    Event::list(if end == End::Left { "lpop" } else { "rpop" })
+fn popped(end: ListEnd) -> KeyspaceEvent {
+    KeyspaceEvent::list(if end == ListEnd::Left { "lpop" } else { "rpop" })
 }
 
 /// LPUSH, RPUSH, LPUSHX, RPUSHX key element [element ...].
-pub(super) fn push(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
-    let end = if matches!(id, Id::Lpush | Id::Lpushx) { End::Left } else { End::Right };
+pub(super) fn push(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
+    let end = if matches!(id, Id::Lpush | Id::Lpushx) { ListEnd::Left } else { ListEnd::Right };
     let list = ListEditor::open(on, args.at(1))?;
     if list.len() == 0 && matches!(id, Id::Lpushx | Id::Rpushx) {
         return Ok(Reply::Int(0));
@@ -45,9 +45,9 @@ pub(super) fn push(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome
 fn push_all(
     on: &mut WriteContext<'_>,
     mut list: ListEditor<'_>,
-    end: End,
+    end: ListEnd,
     elements: impl Iterator<Item: AsRef<[u8]>>,
-) -> Outcome {
+) -> CommandResult {
     for element in elements {
         list.push(on, end, element.as_ref())?;
     }
@@ -63,8 +63,8 @@ fn positive(text: &[u8]) -> Result<u64, EarlyExit> {
 }
 
 /// LPOP, RPOP key [count].
-pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
-    let end = if id == Id::Lpop { End::Left } else { End::Right };
+pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
+    let end = if id == Id::Lpop { ListEnd::Left } else { ListEnd::Right };
     if args.len() > 3 {
         return Ok(crate::context::stop::wrong_arity(on.name));
     }
@@ -82,7 +82,7 @@ pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome 
 }
 
 /// LSET key index element.
-pub(super) fn lset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lset(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut list = ListEditor::open(on, args.at(1))?;
     if list.len() == 0 {
         return Ok(Reply::err("no such key"));
@@ -92,7 +92,7 @@ pub(super) fn lset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::err("index out of range"));
     };
     list.set(on, place, args.at(3))?;
-    list.close_as(on, Event::list("lset"))?;
+    list.close_as(on, KeyspaceEvent::list("lset"))?;
     Ok(Reply::Ok)
 }
 
@@ -101,7 +101,7 @@ pub(super) fn lset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 fn places(
     on: &WriteContext<'_>,
     list: &ListEditor<'_>,
-    end: End,
+    end: ListEnd,
     wanted: &[u8],
     most: u64,
 ) -> Result<Vec<u64>, EarlyExit> {
@@ -126,7 +126,7 @@ fn runs(places: &[u64], count: u64) -> impl Iterator<Item = Range<u64>> {
 }
 
 /// LINSERT key BEFORE | AFTER pivot element.
-pub(super) fn linsert(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn linsert(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let is = |word: &str| args.at(2).eq_ignore_ascii_case(word.as_bytes());
     let behind = match (is("BEFORE"), is("AFTER")) {
         (true, _) => 0,
@@ -137,20 +137,20 @@ pub(super) fn linsert(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     if list.len() == 0 {
         return Ok(Reply::Int(0));
     }
-    let Some(pivot) = places(on, &list, End::Left, args.at(3), 1)?.pop() else {
+    let Some(pivot) = places(on, &list, ListEnd::Left, args.at(3), 1)?.pop() else {
         return Ok(Reply::Int(-1));
     };
     list.insert(on, pivot + behind, args.at(4))?;
     let count = list.len();
-    list.close_as(on, Event::list("linsert"))?;
+    list.close_as(on, KeyspaceEvent::list("linsert"))?;
     Ok(length(count))
 }
 
 /// LREM key count element: a negative count begins at the end, 0 means all.
-pub(super) fn lrem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lrem(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let is_new = on.store.format() >= LREM_FORMAT;
     let count = if is_new { negatable(args.at(2))? } else { number::parse_or_error(args.at(2))? };
-    let end = if count < 0 { End::Right } else { End::Left };
+    let end = if count < 0 { ListEnd::Right } else { ListEnd::Left };
     let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
     remove(on, args.at(1), end, args.at(3), most).map(length)
 }
@@ -159,7 +159,7 @@ pub(super) fn lrem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 fn remove(
     on: &mut WriteContext<'_>,
     key: &[u8],
-    end: End,
+    end: ListEnd,
     wanted: &[u8],
     most: u64,
 ) -> Result<u64, EarlyExit> {
@@ -172,31 +172,31 @@ fn remove(
     let choices = if on.store.format() >= LREM_FORMAT { usize::MAX } else { 1 };
     let stays = runs(&removed, len).take(choices).max_by_key(|run| run.end - run.start);
     list.remove_at(on, &removed, &stays.unwrap_or_default())?;
-    list.close_as(on, Event::list("lrem"))?;
+    list.close_as(on, KeyspaceEvent::list("lrem"))?;
     Ok(removed.len() as u64)
 }
 
 /// LTRIM key start stop.
-pub(super) fn ltrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn ltrim(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let (start, stop) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let mut list = ListEditor::open(on, args.at(1))?;
     let (first, count) = range_of(start, stop, list.len());
     if count < list.len() {
         list.keep(on, first, count)?;
-        list.close_as(on, Event::list("ltrim"))?;
+        list.close_as(on, KeyspaceEvent::list("ltrim"))?;
     } else if count > 0 {
-        on.store.notify(on.db, args.at(1), Event::list("ltrim"));
+        on.store.notify(on.db, args.at(1), KeyspaceEvent::list("ltrim"));
     }
     Ok(Reply::Ok)
 }
 
 /// LMOVE source destination LEFT | RIGHT LEFT | RIGHT, RPOPLPUSH source destination.
-pub(super) fn lmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn lmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let (from, to) = if matches!(id, Id::Lmove | Id::Blmove) {
-        let end = |at| End::parse(args.at(at)).ok_or_else(Reply::syntax);
+        let end = |at| ListEnd::parse(args.at(at)).ok_or_else(Reply::syntax);
         (end(3)?, end(4)?)
     } else {
-        (End::Right, End::Left)
+        (ListEnd::Right, ListEnd::Left)
     };
     let mut source = ListEditor::open(on, args.at(1))?;
     if source.len() == 0 {
@@ -223,7 +223,7 @@ pub(super) fn lmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
 }
 
 /// BLPOP, BRPOP key [key ...] timeout.
-pub(super) fn bpop(on: &mut WriteContext<'_>, end: End, args: Args<'_>) -> Outcome {
+pub(super) fn bpop(on: &mut WriteContext<'_>, end: ListEnd, args: Args<'_>) -> CommandResult {
     let keys = args.len() - 2;
     BlockTimeout::of_seconds(args.at(keys + 1))?;
     for key in args.iter_from(1).take(keys) {
@@ -238,8 +238,8 @@ pub(super) fn bpop(on: &mut WriteContext<'_>, end: End, args: Args<'_>) -> Outco
 
 /// BLMOVE source destination LEFT | RIGHT LEFT | RIGHT timeout, BRPOPLPUSH source destination
 /// timeout.
-pub(super) fn bmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
-    if id == Id::Blmove && [3, 4].iter().any(|at| End::parse(args.at(*at)).is_none()) {
+pub(super) fn bmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
+    if id == Id::Blmove && [3, 4].iter().any(|at| ListEnd::parse(args.at(*at)).is_none()) {
         return Err(Reply::syntax().into());
     }
     BlockTimeout::of_seconds(args.at(args.len() - 1))?;
@@ -247,7 +247,7 @@ pub(super) fn bmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
 }
 
 /// BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count].
-pub(super) fn bmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let patience = BlockTimeout::of_seconds(args.at(1));
     // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
@@ -258,8 +258,8 @@ pub(super) fn bmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// LIST.RETURN key LEFT | RIGHT element [element ...]: undoes a pop that no client received.
-pub(super) fn return_elements(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let end = End::parse(args.at(2)).ok_or_else(Reply::syntax)?;
+pub(super) fn return_elements(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
+    let end = ListEnd::parse(args.at(2)).ok_or_else(Reply::syntax)?;
     with_former_expiry(on, args.at(1), |on| {
         let list = ListEditor::open(on, args.at(1))?;
         push_all(on, list, end, args.iter_from(3))
@@ -268,8 +268,8 @@ pub(super) fn return_elements(on: &mut WriteContext<'_>, args: Args<'_>) -> Outc
 
 /// LIST.UNMOVE source destination LEFT | RIGHT LEFT | RIGHT element: undoes a move that no client
 /// received. Does nothing if another client has taken the element from the destination.
-pub(super) fn unmove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let end = |at| End::parse(args.at(at)).ok_or_else(Reply::syntax);
+pub(super) fn unmove(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
+    let end = |at| ListEnd::parse(args.at(at)).ok_or_else(Reply::syntax);
     let (from, to) = (end(3)?, end(4)?);
     // Check the source's type first, so that an error leaves the element in the destination.
     ListEditor::open(on, args.at(1))?;
@@ -285,7 +285,7 @@ pub(super) fn unmove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 /// The arguments of LMPOP.
 struct PopArgs {
     keys: usize,
-    end: End,
+    end: ListEnd,
     count: u64,
 }
 
@@ -297,7 +297,7 @@ impl PopArgs {
             return Err(Reply::err("numkeys should be greater than 0").into());
         };
         let behind = keys.saturating_add(first + 1);
-        let end = args.get(behind).and_then(End::parse).ok_or_else(Reply::syntax)?;
+        let end = args.get(behind).and_then(ListEnd::parse).ok_or_else(Reply::syntax)?;
         let count = match (args.get(behind + 1), args.get(behind + 2)) {
             (None, _) => 1,
             (Some(word), Some(count))
@@ -316,7 +316,7 @@ impl PopArgs {
 }
 
 /// LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]; `first` is the index of numkeys.
-pub(super) fn lmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> Outcome {
+pub(super) fn lmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> CommandResult {
     let PopArgs { keys, end, count } = PopArgs::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {
         let mut list = ListEditor::open(on, key)?;

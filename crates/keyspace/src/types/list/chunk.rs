@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use super::End;
+use super::ListEnd;
 use crate::layout::codec::Decoder;
 
 /// The maximum number of elements in a chunk.
@@ -73,7 +73,7 @@ impl<'a> Chunk<'a> {
 
     /// Returns up to `count` elements at `end`, and the remaining elements.
     #[inline]
-    pub(super) fn split(self, end: End, count: u64) -> (Self, Self) {
+    pub(super) fn split(self, end: ListEnd, count: u64) -> (Self, Self) {
         let all = self.lengths.len();
         let count = usize::try_from(count).map_or(all, |count| count.min(all));
         let (left, right) = self.lengths.split_at(end.pick(count, all - count));
@@ -88,16 +88,16 @@ impl<'a> Chunk<'a> {
     /// Returns the elements whose numbers are in `wanted`, if the first element has the number
     /// `first`.
     pub(super) fn clip(self, first: u64, wanted: &Range<u64>) -> Self {
-        let (until_end, _) = self.split(End::Left, wanted.end.saturating_sub(first));
-        until_end.split(End::Left, wanted.start.saturating_sub(first)).1
+        let (until_end, _) = self.split(ListEnd::Left, wanted.end.saturating_sub(first));
+        until_end.split(ListEnd::Left, wanted.start.saturating_sub(first)).1
     }
 
     /// Iterates over the elements, starting at `end`.
     #[inline]
-    pub(super) fn elements(mut self, end: End) -> impl Iterator<Item = &'a [u8]> {
+    pub(super) fn elements(mut self, end: ListEnd) -> impl Iterator<Item = &'a [u8]> {
         std::iter::from_fn(move || match end {
-            End::Left => self.bytes.split_off(..usize::from(*self.lengths.split_off_first()?)),
-            End::Right => {
+            ListEnd::Left => self.bytes.split_off(..usize::from(*self.lengths.split_off_first()?)),
+            ListEnd::Right => {
                 let length = usize::from(*self.lengths.split_off_last()?);
                 self.bytes.split_off(self.bytes.len() - length..)
             }
@@ -116,7 +116,7 @@ pub(super) struct ChunkBuf {
 impl ChunkBuf {
     pub(super) fn of(chunk: Chunk<'_>) -> Self {
         let mut owned = Self::default();
-        owned.extend(End::Right, chunk);
+        owned.extend(ListEnd::Right, chunk);
         owned
     }
 
@@ -136,7 +136,7 @@ impl ChunkBuf {
     }
 
     /// Adds the elements of `more` at `end`, in their order. There must be space for them.
-    pub(super) fn extend(&mut self, end: End, more: Chunk<'_>) {
+    pub(super) fn extend(&mut self, end: ListEnd, more: Chunk<'_>) {
         if more.lengths.is_empty() {
             return;
         }
@@ -148,7 +148,7 @@ impl ChunkBuf {
     }
 
     /// Removes up to `count` elements at `end`.
-    pub(super) fn remove(&mut self, end: End, count: u64) {
+    pub(super) fn remove(&mut self, end: ListEnd, count: u64) {
         let (removed, _) = self.as_chunk().split(end, count);
         let (count, bytes) = (removed.lengths.len(), removed.bytes.len());
         let (lengths_at, all) = (self.buffer.len() - self.count, self.buffer.len());

@@ -7,17 +7,17 @@ use bytes::Bytes;
 use quorate_api::{Kind, Reply};
 use quorate_engine::EngineError;
 
-use super::End;
-use super::large::Run;
+use super::ListEnd;
+use super::large::ElementRun;
 use super::large_editing::LargeEditor;
 use super::small::SmallEditor;
-use super::view::{self, Payer, View};
+use super::view::{self, CostMeter, ListView};
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
 use crate::layout::copies::{COPY_BYTES_MAX, ELEMENT_BYTES};
-use crate::layout::record::{Head, Record, RecordSummary};
+use crate::layout::record::{Record, RecordHeader, RecordSummary};
 use crate::store::KeyLocation;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 use crate::store::meter::MeteredEngine;
 use crate::types::packed;
 use crate::types::returns::remove_emptied;
@@ -25,12 +25,12 @@ use crate::types::returns::remove_emptied;
 pub(crate) struct ListEditor<'k> {
     place: KeyLocation<'k>,
     old: Option<RecordSummary>,
-    head: Head,
-    form: Form,
+    head: RecordHeader,
+    form: Storage,
     changed: bool,
 }
 
-enum Form {
+enum Storage {
     Small(SmallEditor),
     Large(LargeEditor),
 }
@@ -43,9 +43,9 @@ impl<'k> ListEditor<'k> {
         let found = on.find_collection(&place, Kind::List, |record| {
             let payload = record.payload();
             if record.head().is_spread {
-                LargeEditor::open(payload).map(Form::Large)
+                LargeEditor::open(payload).map(Storage::Large)
             } else {
-                SmallEditor::open(payload).map(Form::Small)
+                SmallEditor::open(payload).map(Storage::Small)
             }
         })?;
         let Some((old, head, form)) = found else { return Ok(Self::new(on, place, None)) };
@@ -58,9 +58,9 @@ impl<'k> ListEditor<'k> {
         place: KeyLocation<'k>,
         old: Option<RecordSummary>,
     ) -> Self {
-        let head = Head::new(Kind::List, on.revision);
+        let head = RecordHeader::new(Kind::List, on.revision);
         let changed = old.is_some();
-        Self { place, old, head, form: Form::Small(SmallEditor::default()), changed }
+        Self { place, old, head, form: Storage::Small(SmallEditor::default()), changed }
     }
 
     /// Sets the key's expiry.
@@ -71,29 +71,31 @@ impl<'k> ListEditor<'k> {
 
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
-            Form::Small(small) => small.len(),
-            Form::Large(large) => large.len(),
+            Storage::Small(small) => small.len(),
+            Storage::Large(large) => large.len(),
         }
     }
 
     /// Returns a read-only view of the list.
-    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> View<'a> {
+    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> ListView<'a> {
         let form = match &self.form {
-            Form::Small(small) => view::Form::Small { bytes: small.bytes(), count: small.len() },
-            Form::Large(large) => view::Form::Large(large.as_large()),
+            Storage::Small(small) => {
+                view::Storage::Small { bytes: small.bytes(), count: small.len() }
+            }
+            Storage::Large(large) => view::Storage::Large(large.as_large()),
         };
-        View { reader: on.store.engine(), payer: Payer::Write(on.store.meter()), form }
+        ListView { reader: on.store.engine(), payer: CostMeter::Write(on.store.meter()), form }
     }
 
     /// Adds an element at an end.
     pub(crate) fn push(
         &mut self,
         on: &mut WriteContext<'_>,
-        end: End,
+        end: ListEnd,
         element: &[u8],
     ) -> Result<(), EngineError> {
         self.changed = true;
-        if let Form::Small(small) = &mut self.form
+        if let Storage::Small(small) = &mut self.form
             && small.push(end, element)
         {
             return Ok(());
@@ -105,7 +107,7 @@ impl<'k> ListEditor<'k> {
     pub(super) fn pop(
         &mut self,
         on: &mut WriteContext<'_>,
-        end: End,
+        end: ListEnd,
     ) -> Result<Option<Bytes>, EngineError> {
         let mut popped = None;
         self.take(on, (end, 1), |element| popped = Some(element))?;
@@ -116,7 +118,7 @@ impl<'k> ListEditor<'k> {
     pub(super) fn pop_many(
         &mut self,
         on: &mut WriteContext<'_>,
-        end: End,
+        end: ListEnd,
         count: u64,
     ) -> Result<Vec<Reply>, EngineError> {
         let mut popped = Vec::new();
@@ -127,22 +129,22 @@ impl<'k> ListEditor<'k> {
     fn take(
         &mut self,
         on: &mut WriteContext<'_>,
-        (end, count): (End, u64),
+        (end, count): (ListEnd, u64),
         mut receive: impl FnMut(Bytes),
     ) -> Result<(), EngineError> {
         let (count, copies) = (count.min(self.len()), on.copies);
         self.changed |= count > 0;
         let large = match &mut self.form {
-            Form::Small(small) => {
+            Storage::Small(small) => {
                 small.remove(end, count, |element| receive(copies.copy(element)));
                 return Ok(());
             }
-            Form::Large(large) => large,
+            Storage::Large(large) => large,
         };
-        let mut receive_run = |engine: &MeteredEngine, run: Run<'_>| {
+        let mut receive_run = |engine: &MeteredEngine, run: ElementRun<'_>| {
             match run {
-                Run::One(element) => receive(copies.keep(element)),
-                Run::Chunk(chunk) => {
+                ElementRun::One(element) => receive(copies.keep(element)),
+                ElementRun::Chunk(chunk) => {
                     // The engine has counted one record, but each element becomes a reply.
                     engine.meter.spend(chunk.len())?;
                     engine.keep_reply(chunk.count() * ELEMENT_BYTES)?;
@@ -162,7 +164,7 @@ impl<'k> ListEditor<'k> {
         element: &[u8],
     ) -> Result<(), EngineError> {
         self.changed = true;
-        if let Form::Small(small) = &mut self.form
+        if let Storage::Small(small) = &mut self.form
             && small.set(index, element)
         {
             return Ok(());
@@ -181,13 +183,13 @@ impl<'k> ListEditor<'k> {
         // If no element is left, the list is removed as a whole, and housekeeping removes its
         // elements later.
         if count == 0 && self.old.is_some() {
-            self.form = Form::Small(SmallEditor::default());
+            self.form = Storage::Small(SmallEditor::default());
             return Ok(());
         }
-        for (end, count) in [(End::Left, first), (End::Right, self.len() - first - count)] {
+        for (end, count) in [(ListEnd::Left, first), (ListEnd::Right, self.len() - first - count)] {
             match &mut self.form {
-                Form::Small(small) => small.remove(end, count, |_| ()),
-                Form::Large(large) => large.remove(on.store, end, count, None)?,
+                Storage::Small(small) => small.remove(end, count, |_| ()),
+                Storage::Large(large) => large.remove(on.store, end, count, None)?,
             }
         }
         Ok(())
@@ -202,8 +204,9 @@ impl<'k> ListEditor<'k> {
     ) -> Result<(), EngineError> {
         self.changed = true;
         let behind = self.len() - index;
-        let (end, outside) = if index < behind { (End::Left, index) } else { (End::Right, behind) };
-        if let Form::Large(large) = &mut self.form {
+        let (end, outside) =
+            if index < behind { (ListEnd::Left, index) } else { (ListEnd::Right, behind) };
+        if let Storage::Large(large) = &mut self.form {
             return large.insert(on.store, (end, outside), element);
         }
         // Any of these pushes may make the list large. Which one does is part of the digest.
@@ -223,23 +226,23 @@ impl<'k> ListEditor<'k> {
     ) -> Result<(), EngineError> {
         self.changed = true;
         match &mut self.form {
-            Form::Small(small) => small.remove_at(indexes),
-            Form::Large(large) => large.remove_at(on.store, indexes, stays)?,
+            Storage::Small(small) => small.remove_at(indexes),
+            Storage::Large(large) => large.remove_at(on.store, indexes, stays)?,
         }
         Ok(())
     }
 
     /// Moves the elements to separate records, unless they are already stored that way.
     fn make_large(&mut self, on: &mut WriteContext<'_>) -> Result<&mut LargeEditor, EngineError> {
-        if let Form::Small(small) = &self.form {
+        if let Storage::Small(small) = &self.form {
             let elements = packed::elements(small.bytes()).map(|element| element.name);
             // One command never creates two large collections, so its revision is a unique id for
             // this one.
-            self.form = Form::Large(LargeEditor::create(on.store, on.revision, elements)?);
+            self.form = Storage::Large(LargeEditor::create(on.store, on.revision, elements)?);
         }
         match &mut self.form {
-            Form::Large(large) => Ok(large),
-            Form::Small(_) => unreachable!("it was just changed"),
+            Storage::Large(large) => Ok(large),
+            Storage::Small(_) => unreachable!("it was just changed"),
         }
     }
 
@@ -254,7 +257,7 @@ impl<'k> ListEditor<'k> {
     pub(super) fn close_as(
         self,
         on: &mut WriteContext<'_>,
-        event: Event,
+        event: KeyspaceEvent,
     ) -> Result<(), EngineError> {
         self.close_with(on, &[event])
     }
@@ -263,21 +266,21 @@ impl<'k> ListEditor<'k> {
     pub(super) fn close_with(
         self,
         on: &mut WriteContext<'_>,
-        events: &[Event],
+        events: &[KeyspaceEvent],
     ) -> Result<(), EngineError> {
         if !self.changed {
             return Ok(());
         }
         let is_empty = self.len() == 0;
         let Self { place, old, head, form, .. } = self;
-        let is_spread = matches!(form, Form::Large(_));
-        let head = Head { revision: on.revision, is_spread, ..head };
+        let is_spread = matches!(form, Storage::Large(_));
+        let head = RecordHeader { revision: on.revision, is_spread, ..head };
         match form {
             _ if is_empty => {}
-            Form::Small(small) => {
+            Storage::Small(small) => {
                 on.store.write_whole(&place, old.as_ref(), head, small.bytes())?;
             }
-            Form::Large(large) => {
+            Storage::Large(large) => {
                 let large = large.as_large();
                 let (bytes, encode) = (large.encoded_bytes(), |out: &mut _| large.encode(out));
                 if bytes > COPY_BYTES_MAX {

@@ -19,7 +19,7 @@ use std::ops::{ControlFlow, Range};
 
 use quorate_engine::{EngineError, FoundValue, Reader};
 
-use super::End;
+use super::ListEnd;
 use super::chunk::{self, Chunk};
 use crate::layout::codec::Decoder;
 use crate::layout::space::{self, KeyBuf, damaged};
@@ -35,13 +35,13 @@ const FIXED_BYTES: usize = 3 * size_of::<u64>();
 
 /// Consecutive elements that are stored together.
 #[derive(Clone, Copy)]
-pub(super) enum Run<'a> {
+pub(super) enum ElementRun<'a> {
     /// An element that is not part of a chunk.
     One(&'a FoundValue<'a>),
     Chunk(Chunk<'a>),
 }
 
-impl Run<'_> {
+impl ElementRun<'_> {
     pub(super) fn len(&self) -> u64 {
         match self {
             Self::One(_) => 1,
@@ -51,19 +51,19 @@ impl Run<'_> {
 }
 
 /// Whether a visit continues.
-pub(super) type Flow = Result<ControlFlow<()>, EngineError>;
-pub(super) const CONTINUE: Flow = Ok(ControlFlow::Continue(()));
+pub(super) type VisitResult = Result<ControlFlow<()>, EngineError>;
+pub(super) const CONTINUE: VisitResult = Ok(ControlFlow::Continue(()));
 
 /// Describes the records that hold the elements between the two end chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Middle {
+pub(super) struct MiddleChunks {
     pub(super) object: u64,
     /// The positions of the elements.
     pub(super) positions: Range<u64>,
     pub(super) records: u64,
 }
 
-impl Middle {
+impl MiddleChunks {
     /// The number of elements.
     pub(super) fn len(&self) -> u64 {
         self.positions.end - self.positions.start
@@ -94,9 +94,9 @@ impl Middle {
     pub(super) fn visit(
         &self,
         reader: &dyn Reader,
-        end: End,
+        end: ListEnd,
         wanted: &Range<u64>,
-        visitor: &mut dyn FnMut(Range<u64>, Run<'_>) -> Flow,
+        visitor: &mut dyn FnMut(Range<u64>, ElementRun<'_>) -> VisitResult,
     ) -> Result<(), EngineError> {
         if wanted.is_empty() {
             return Ok(());
@@ -119,7 +119,7 @@ impl Middle {
         if let Some((key, value)) = self.look_up(reader, end, wanted)? {
             let flow = visit_record(key.as_slice(), &value);
             debug_assert!(flow.is_break(), "only one position is wanted");
-        } else if end == End::Left {
+        } else if end == ListEnd::Left {
             // The chunk with the last wanted element is stored under a later position.
             let beyond = if self.has_chunks() { chunk::ELEMENTS_MAX as u64 } else { 0 };
             let until = self.positions.end.min(wanted.end.saturating_add(beyond));
@@ -137,7 +137,7 @@ impl Middle {
     fn look_up<'r>(
         &self,
         reader: &'r dyn Reader,
-        end: End,
+        end: ListEnd,
         wanted: &Range<u64>,
     ) -> Result<Option<(KeyBuf, FoundValue<'r>)>, EngineError> {
         if wanted.end - wanted.start > 1 {
@@ -145,7 +145,7 @@ impl Middle {
         }
         let mut key = self.key_of_one(wanted.start);
         let mut found = reader.get(key.as_slice())?;
-        if found.is_none() && end == End::Right {
+        if found.is_none() && end == ListEnd::Right {
             found = reader.get(key.push(&[CHUNK]).as_slice())?;
         }
         Ok(found.map(|value| (key, value)))
@@ -153,14 +153,19 @@ impl Middle {
 }
 
 /// Returns the positions and the elements of a record, or `None` if the record is damaged.
-fn decode_record<'a>(key: &[u8], value: &'a FoundValue<'a>) -> Option<(Range<u64>, Run<'a>)> {
+fn decode_record<'a>(
+    key: &[u8],
+    value: &'a FoundValue<'a>,
+) -> Option<(Range<u64>, ElementRun<'a>)> {
     let mut key = Decoder::new(key.get(PREFIX_BYTES..)?);
     let end = key.u64()?.checked_add(1)?;
     let run = match key.rest() {
-        [] => Run::One(value),
+        [] => ElementRun::One(value),
         [CHUNK] => {
             let mut value = Decoder::new(value);
-            Run::Chunk(Chunk::decode(&mut value).filter(|it| value.is_empty() && it.len() > 1)?)
+            ElementRun::Chunk(
+                Chunk::decode(&mut value).filter(|it| value.is_empty() && it.len() > 1)?,
+            )
         }
         _ => return None,
     };
@@ -169,13 +174,13 @@ fn decode_record<'a>(key: &[u8], value: &'a FoundValue<'a>) -> Option<(Range<u64
 
 /// The payload of a large list's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Large<'a> {
+pub(super) struct LargeList<'a> {
     pub(super) left: Chunk<'a>,
-    pub(super) middle: Middle,
+    pub(super) middle: MiddleChunks,
     pub(super) right: Chunk<'a>,
 }
 
-impl<'a> Large<'a> {
+impl<'a> LargeList<'a> {
     pub(super) fn decode(payload: &'a [u8]) -> Result<Self, EngineError> {
         let mut decoder = Decoder::new(payload);
         let decoded = (|| {
@@ -186,7 +191,7 @@ impl<'a> Large<'a> {
                 (decoder.u64()?, Chunk::decode(&mut decoder)?, Chunk::decode(&mut decoder)?)
             };
             let end = first.checked_add(count.checked_sub(left.len() + right.len())?)?;
-            let middle = Middle { object, positions: first..end, records };
+            let middle = MiddleChunks { object, positions: first..end, records };
             (decoder.is_empty() && records <= middle.len()).then_some(Self { left, middle, right })
         })();
         decoded.ok_or_else(|| damaged("large list"))
@@ -220,14 +225,14 @@ impl<'a> Large<'a> {
     pub(super) fn visit(
         &self,
         reader: &dyn Reader,
-        end: End,
+        end: ListEnd,
         wanted: &Range<u64>,
-        visitor: &mut dyn FnMut(Run<'_>) -> Flow,
+        visitor: &mut dyn FnMut(ElementRun<'_>) -> VisitResult,
     ) -> Result<(), EngineError> {
         let left = self.left.clip(0, wanted);
         let right = self.right.clip(self.len() - self.right.len(), wanted);
         let (near, far) = end.pick((left, right), (right, left));
-        if near.len() > 0 && visitor(Run::Chunk(near))?.is_break() {
+        if near.len() > 0 && visitor(ElementRun::Chunk(near))?.is_break() {
             return Ok(());
         }
         let position = |index: u64| {
@@ -238,13 +243,13 @@ impl<'a> Large<'a> {
         let mut flow = ControlFlow::Continue(());
         self.middle.visit(reader, end, &positions, &mut |held, run| {
             flow = visitor(match run {
-                Run::Chunk(chunk) => Run::Chunk(chunk.clip(held.start, &positions)),
-                one @ Run::One(_) => one,
+                ElementRun::Chunk(chunk) => ElementRun::Chunk(chunk.clip(held.start, &positions)),
+                one @ ElementRun::One(_) => one,
             })?;
             Ok(flow)
         })?;
         if flow.is_continue() && far.len() > 0 {
-            return visitor(Run::Chunk(far)).map(drop);
+            return visitor(ElementRun::Chunk(far)).map(drop);
         }
         Ok(())
     }

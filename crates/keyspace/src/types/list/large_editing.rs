@@ -8,9 +8,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_engine::EngineError;
 
-use super::End;
+use super::ListEnd;
 use super::chunk::{self, Chunk, ChunkBuf};
-use super::large::{CONTINUE, Large, Middle, Run};
+use super::large::{CONTINUE, ElementRun, LargeList, MiddleChunks};
 use crate::store::Store;
 use crate::store::meter::MeteredEngine;
 
@@ -20,24 +20,24 @@ const CHUNKS_FORMAT: u64 = 7;
 const FIRST_POSITION: u64 = 1 << 63;
 
 /// Receives the elements that are being removed, and the engine, to count the cost of keeping them.
-pub(super) type Receiver<'a> =
-    &'a mut dyn FnMut(&MeteredEngine, Run<'_>) -> Result<(), EngineError>;
+pub(super) type ElementSink<'a> =
+    &'a mut dyn FnMut(&MeteredEngine, ElementRun<'_>) -> Result<(), EngineError>;
 
 /// A run that was removed from an end of the list, and will be put back.
-enum Lifted {
+enum DetachedRun {
     One(Bytes),
     Chunk(ChunkBuf),
 }
 
 pub(super) struct LargeEditor {
     left: ChunkBuf,
-    middle: Middle,
+    middle: MiddleChunks,
     right: ChunkBuf,
 }
 
 impl LargeEditor {
     pub(super) fn open(payload: &[u8]) -> Result<Self, EngineError> {
-        let Large { left, middle, right } = Large::decode(payload)?;
+        let LargeList { left, middle, right } = LargeList::decode(payload)?;
         Ok(Self { left: ChunkBuf::of(left), middle, right: ChunkBuf::of(right) })
     }
 
@@ -47,25 +47,25 @@ impl LargeEditor {
         object: u64,
         mut elements: impl Iterator<Item = &'e [u8]>,
     ) -> Result<Self, EngineError> {
-        let middle = Middle { object, positions: FIRST_POSITION..FIRST_POSITION, records: 0 };
+        let middle = MiddleChunks { object, positions: FIRST_POSITION..FIRST_POSITION, records: 0 };
         let mut list = Self { left: ChunkBuf::default(), middle, right: ChunkBuf::default() };
-        elements.try_for_each(|element| list.push(store, End::Right, element))?;
+        elements.try_for_each(|element| list.push(store, ListEnd::Right, element))?;
         // The disk engine caches an object from the start only if its first record is written
         // before those of later objects.
-        list.flush(store, End::Right)?;
+        list.flush(store, ListEnd::Right)?;
         Ok(list)
     }
 
-    pub(super) fn as_large(&self) -> Large<'_> {
+    pub(super) fn as_large(&self) -> LargeList<'_> {
         let (left, right) = (self.left.as_chunk(), self.right.as_chunk());
-        Large { left, middle: self.middle.clone(), right }
+        LargeList { left, middle: self.middle.clone(), right }
     }
 
     pub(super) fn len(&self) -> u64 {
         self.left.len() + self.middle.len() + self.right.len()
     }
 
-    fn end_chunk(&mut self, end: End) -> &mut ChunkBuf {
+    fn end_chunk(&mut self, end: ListEnd) -> &mut ChunkBuf {
         end.pick(&mut self.left, &mut self.right)
     }
 
@@ -73,7 +73,7 @@ impl LargeEditor {
     pub(super) fn push(
         &mut self,
         store: &mut Store,
-        end: End,
+        end: ListEnd,
         element: &[u8],
     ) -> Result<(), EngineError> {
         if store.format() >= CHUNKS_FORMAT
@@ -89,7 +89,7 @@ impl LargeEditor {
     fn push_chunk(
         &mut self,
         store: &mut Store,
-        end: End,
+        end: ListEnd,
         chunk: Chunk<'_>,
     ) -> Result<(), EngineError> {
         if !self.end_chunk(end).has_space_for(chunk) {
@@ -100,7 +100,7 @@ impl LargeEditor {
     }
 
     /// Moves the chunk at `end` from the key's record into the middle.
-    fn flush(&mut self, store: &mut Store, end: End) -> Result<(), EngineError> {
+    fn flush(&mut self, store: &mut Store, end: ListEnd) -> Result<(), EngineError> {
         let chunk = end.pick(&mut self.left, &mut self.right);
         let first = grow(&mut self.middle.positions, end, chunk.len()).start;
         put_chunk(store, &mut self.middle, first, chunk.as_chunk())?;
@@ -113,9 +113,9 @@ impl LargeEditor {
     pub(super) fn remove(
         &mut self,
         store: &mut Store,
-        end: End,
+        end: ListEnd,
         count: u64,
-        mut receiver: Option<Receiver<'_>>,
+        mut receiver: Option<ElementSink<'_>>,
     ) -> Result<(), EngineError> {
         let near = count.min(self.end_chunk(end).len());
         let in_middle = (count - near).min(self.middle.len());
@@ -130,9 +130,9 @@ impl LargeEditor {
     fn remove_from_middle(
         &mut self,
         store: &mut Store,
-        end: End,
+        end: ListEnd,
         count: u64,
-        receiver: &mut Option<Receiver<'_>>,
+        receiver: &mut Option<ElementSink<'_>>,
     ) -> Result<(), EngineError> {
         let wanted = at_end(&self.middle.positions, end, count);
         let mut chunks = Vec::new();
@@ -140,11 +140,11 @@ impl LargeEditor {
         if receiver.is_some() || self.middle.has_chunks() {
             let (mut missing, end_chunk) = (count, end.pick(&mut self.left, &mut self.right));
             self.middle.visit(store.engine(), end, &wanted, &mut |held, mut run| {
-                if let Run::Chunk(chunk) = run {
+                if let ElementRun::Chunk(chunk) = run {
                     let (removed, rest) = chunk.split(end, missing);
                     end_chunk.extend(end, rest);
                     chunks.push(held);
-                    run = Run::Chunk(removed);
+                    run = ElementRun::Chunk(removed);
                 }
                 missing -= run.len();
                 receiver.as_mut().map_or(Ok(()), |receive| receive(store.metered(), run))?;
@@ -168,14 +168,16 @@ impl LargeEditor {
     fn lift(
         &mut self,
         store: &mut Store,
-        end: End,
+        end: ListEnd,
         count: u64,
-    ) -> Result<impl Iterator<Item = Lifted> + use<>, EngineError> {
+    ) -> Result<impl Iterator<Item = DetachedRun> + use<>, EngineError> {
         let mut lifted = Vec::new();
-        let mut keep = |engine: &MeteredEngine, run: Run<'_>| {
+        let mut keep = |engine: &MeteredEngine, run: ElementRun<'_>| {
             let (bytes, run) = match run {
-                Run::One(element) => (element.len(), Lifted::One(element.to_bytes())),
-                Run::Chunk(chunk) => (chunk::BYTES_MAX, Lifted::Chunk(ChunkBuf::of(chunk))),
+                ElementRun::One(element) => (element.len(), DetachedRun::One(element.to_bytes())),
+                ElementRun::Chunk(chunk) => {
+                    (chunk::BYTES_MAX, DetachedRun::Chunk(ChunkBuf::of(chunk)))
+                }
             };
             lifted.push(run);
             engine.keep_reply(bytes)
@@ -192,20 +194,20 @@ impl LargeEditor {
     fn put_back(
         &mut self,
         store: &mut Store,
-        end: End,
-        lifted: impl Iterator<Item = Lifted>,
+        end: ListEnd,
+        lifted: impl Iterator<Item = DetachedRun>,
         omitted: impl IntoIterator<Item = u64>,
     ) -> Result<(), EngineError> {
         let (mut omitted, mut next) = (omitted.into_iter().peekable(), 0);
         for run in lifted {
             match run {
-                Lifted::One(element) => {
+                DetachedRun::One(element) => {
                     if omitted.next_if_eq(&next).is_none() {
                         self.push(store, end, &element)?;
                     }
                     next += 1;
                 }
-                Lifted::Chunk(chunk) => {
+                DetachedRun::Chunk(chunk) => {
                     let (mut rest, after) = (chunk.as_chunk(), next + chunk.len());
                     while let Some(number) = omitted.next_if(|number| *number < after) {
                         let (kept, outer) = rest.split(end.opposite(), number - next);
@@ -224,7 +226,7 @@ impl LargeEditor {
     pub(super) fn insert(
         &mut self,
         store: &mut Store,
-        (end, outside): (End, u64),
+        (end, outside): (ListEnd, u64),
         element: &[u8],
     ) -> Result<(), EngineError> {
         let lifted = self.lift(store, end, outside)?;
@@ -242,11 +244,11 @@ impl LargeEditor {
     ) -> Result<(), EngineError> {
         let (before, after) = indexes.split_at(indexes.partition_point(|it| *it < stays.start));
         let behind = self.len() - stays.end;
-        let lifted = self.lift(store, End::Left, stays.start)?;
+        let lifted = self.lift(store, ListEnd::Left, stays.start)?;
         let omitted = before.iter().rev().map(|index| stays.start - 1 - index);
-        self.put_back(store, End::Left, lifted, omitted)?;
-        let lifted = self.lift(store, End::Right, behind)?;
-        self.put_back(store, End::Right, lifted, after.iter().map(|index| index - stays.end))
+        self.put_back(store, ListEnd::Left, lifted, omitted)?;
+        let lifted = self.lift(store, ListEnd::Right, behind)?;
+        self.put_back(store, ListEnd::Right, lifted, after.iter().map(|index| index - stays.end))
     }
 
     /// Replaces the element at `index`. No element in the middle changes its position.
@@ -256,7 +258,7 @@ impl LargeEditor {
         index: u64,
         element: &[u8],
     ) -> Result<(), EngineError> {
-        for (end, outside) in [(End::Left, index), (End::Right, self.len() - 1 - index)] {
+        for (end, outside) in [(ListEnd::Left, index), (ListEnd::Right, self.len() - 1 - index)] {
             if outside < self.end_chunk(end).len() {
                 let lifted = self.lift(store, end, outside + 1)?;
                 self.push(store, end, element)?;
@@ -266,8 +268,8 @@ impl LargeEditor {
         let position = self.middle.positions.start + (index - self.left.len());
         let (wanted, mut found) = (position..position + 1, None);
         if self.middle.has_chunks() {
-            self.middle.visit(store.engine(), End::Left, &wanted, &mut |held, run| {
-                if let Run::Chunk(chunk) = run {
+            self.middle.visit(store.engine(), ListEnd::Left, &wanted, &mut |held, run| {
+                if let ElementRun::Chunk(chunk) = run {
                     found = Some((held, ChunkBuf::of(chunk)));
                 }
                 CONTINUE
@@ -291,8 +293,9 @@ impl LargeEditor {
         let before = chunk.clip(held.start, &(held.start..position));
         let after = chunk.clip(held.start, &(position + 1..held.end));
         let (key, mut changed) = (self.middle.key(held), ChunkBuf::of(before));
-        let mut add =
-            |more: Chunk<'_>| changed.has_space_for(more).then(|| changed.extend(End::Right, more));
+        let mut add = |more: Chunk<'_>| {
+            changed.has_space_for(more).then(|| changed.extend(ListEnd::Right, more))
+        };
         if Chunk::with_one(element, &mut add).flatten().and_then(|()| add(after)).is_some() {
             return store.put_with(key.as_slice(), |out| changed.as_chunk().encode(out));
         }
@@ -305,23 +308,23 @@ impl LargeEditor {
 }
 
 /// The `count` positions at an end of `positions`.
-fn at_end(positions: &Range<u64>, end: End, count: u64) -> Range<u64> {
+fn at_end(positions: &Range<u64>, end: ListEnd, count: u64) -> Range<u64> {
     let Range { start, end: after } = *positions;
     end.pick(start..start + count, after - count..after)
 }
 
 /// Extends `positions` by `count` at `end`, and returns the new positions.
-fn grow(positions: &mut Range<u64>, end: End, count: u64) -> Range<u64> {
+fn grow(positions: &mut Range<u64>, end: ListEnd, count: u64) -> Range<u64> {
     match end {
-        End::Left => positions.start -= count,
-        End::Right => positions.end += count,
+        ListEnd::Left => positions.start -= count,
+        ListEnd::Right => positions.end += count,
     }
     at_end(positions, end, count)
 }
 
 fn put_one(
     store: &mut Store,
-    middle: &mut Middle,
+    middle: &mut MiddleChunks,
     position: u64,
     element: &[u8],
 ) -> Result<(), EngineError> {
@@ -332,12 +335,12 @@ fn put_one(
 /// Stores the elements of `chunk` at the positions from `first` on, which have no records.
 fn put_chunk(
     store: &mut Store,
-    middle: &mut Middle,
+    middle: &mut MiddleChunks,
     first: u64,
     chunk: Chunk<'_>,
 ) -> Result<(), EngineError> {
     if chunk.count() < chunk::ELEMENTS_MIN {
-        let mut elements = (first..).zip(chunk.elements(End::Left));
+        let mut elements = (first..).zip(chunk.elements(ListEnd::Left));
         return elements.try_for_each(|(at, element)| put_one(store, middle, at, element));
     }
     middle.records += 1;
@@ -348,14 +351,14 @@ fn put_chunk(
 fn remove_from(
     chunk: &mut ChunkBuf,
     store: &Store,
-    (end, count): (End, u64),
-    receiver: &mut Option<Receiver<'_>>,
+    (end, count): (ListEnd, u64),
+    receiver: &mut Option<ElementSink<'_>>,
 ) -> Result<(), EngineError> {
     if count == 0 || chunk.len() == 0 {
         return Ok(());
     }
     if let Some(receive) = receiver {
-        receive(store.metered(), Run::Chunk(chunk.as_chunk().split(end, count).0))?;
+        receive(store.metered(), ElementRun::Chunk(chunk.as_chunk().split(end, count).0))?;
     }
     chunk.remove(end, count);
     Ok(())

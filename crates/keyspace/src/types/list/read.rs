@@ -2,27 +2,27 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, Kind, Reply};
 
-use super::{End, View, negatable, place_of, range_of};
+use super::{ListEnd, ListView, negatable, place_of, range_of};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::types::dictionary::reply;
 
 /// LLEN key.
-pub(super) fn llen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn llen(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let record = on.find_kind(args.at(1), Kind::List)?;
-    let count = record.map_or(Ok(0), |record| View::of(on, &record).map(|list| list.len()))?;
+    let count = record.map_or(Ok(0), |record| ListView::of(on, &record).map(|list| list.len()))?;
     Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
 }
 
 /// LINDEX key index.
-pub(super) fn lindex(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lindex(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(record) = on.find_kind(args.at(1), Kind::List)? else { return Ok(Reply::Nil) };
     let index = number::parse_or_error(args.at(2))?;
-    let list = View::of(on, &record)?;
+    let list = ListView::of(on, &record)?;
     let Some(place) = place_of(index, list.len()) else { return Ok(Reply::Nil) };
     let mut found = Reply::Nil;
     list.visit(place, 1, &mut |element| {
@@ -33,11 +33,11 @@ pub(super) fn lindex(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// LRANGE key start stop.
-pub(super) fn lrange(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lrange(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let (start, stop) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
-    let mut elements = on.list_reply(Shape::Array);
+    let mut elements = on.list_reply(ReplyShape::Array);
     if let Some(record) = on.find_kind(args.at(1), Kind::List)? {
-        let list = View::of(on, &record)?;
+        let list = ListView::of(on, &record)?;
         let (first, count) = range_of(start, stop, list.len());
         list.visit(first, count, &mut |element| {
             elements.push_value(element);
@@ -89,7 +89,7 @@ impl Options {
 }
 
 /// LPOS key element [RANK rank] [COUNT count] [MAXLEN len].
-pub(super) fn lpos(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lpos(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Options { rank, count, compared_max } = Options::parse(args)?;
     let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
     let told = match count {
@@ -100,9 +100,9 @@ pub(super) fn lpos(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let enough = skipped.saturating_add(told);
     let mut places = Vec::new();
     if let Some(record) = on.find_kind(args.at(1), Kind::List)? {
-        let end = if rank < 0 { End::Right } else { End::Left };
+        let end = if rank < 0 { ListEnd::Right } else { ListEnd::Left };
         let compared = if compared_max == 0 { u64::MAX } else { compared_max };
-        View::of(on, &record)?.search((end, compared), args.at(2), &mut |place| {
+        ListView::of(on, &record)?.search((end, compared), args.at(2), &mut |place| {
             places.push(place);
             if places.len() < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;

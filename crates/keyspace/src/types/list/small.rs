@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use quorate_engine::EngineError;
 
-use super::End;
+use super::ListEnd;
 use crate::types::packed;
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl SmallEditor {
     }
 
     /// Adds an element at `end`. Returns false and changes nothing if the element does not fit.
-    pub(super) fn push(&mut self, end: End, element: &[u8]) -> bool {
+    pub(super) fn push(&mut self, end: ListEnd, element: &[u8]) -> bool {
         let at = end.pick(0, self.bytes.len());
         self.replace(at..at, 1, element)
     }
@@ -56,7 +56,7 @@ impl SmallEditor {
     }
 
     /// Removes up to `count` elements at `end`, and passes them to `receive`, the outermost first.
-    pub(super) fn remove(&mut self, end: End, count: u64, mut receive: impl FnMut(&[u8])) {
+    pub(super) fn remove(&mut self, end: ListEnd, count: u64, mut receive: impl FnMut(&[u8])) {
         let count = usize::try_from(count).map_or(self.count, |count| count.min(self.count));
         if count == 0 {
             return;
@@ -64,7 +64,7 @@ impl SmallEditor {
         let at = self.range_of(end.pick(count, self.count - count) as u64).start;
         let (left, right) = self.bytes.split_at(at);
         let removed = packed::elements(end.pick(left, right)).map(|element| element.name);
-        if end == End::Left || count == 1 {
+        if end == ListEnd::Left || count == 1 {
             removed.for_each(&mut receive);
         } else {
             Vec::from_iter(removed).into_iter().rev().for_each(&mut receive);

@@ -4,32 +4,32 @@ use std::ops::{ControlFlow, Range};
 
 use quorate_engine::{EngineError, FoundValue, Reader};
 
-use super::End;
-use super::large::{Large, Run};
+use super::ListEnd;
+use super::large::{ElementRun, LargeList};
 use crate::context::budget::BudgetedReader;
 use crate::context::reading::ReadContext;
 use crate::layout::record::Record;
-use crate::store::meter::Meter;
+use crate::store::meter::WorkMeter;
 use crate::types::packed;
 
 /// Comparing this many elements of a chunk takes about as long as visiting one record.
 const COMPARED_PER_RECORD: u64 = 8;
 
 /// How the elements are stored.
-pub(super) enum Form<'a> {
+pub(super) enum Storage<'a> {
     Small { bytes: &'a [u8], count: u64 },
-    Large(Large<'a>),
+    Large(LargeList<'a>),
 }
 
 /// What is charged for the work on the elements of chunks. A reader counts only records.
 #[derive(Clone, Copy)]
-pub(super) enum Payer<'a> {
+pub(super) enum CostMeter<'a> {
     Read(&'a BudgetedReader<'a>),
-    Write(&'a Meter),
+    Write(&'a WorkMeter),
     Nobody,
 }
 
-impl Payer<'_> {
+impl CostMeter<'_> {
     fn spend(self, records: u64) -> Result<(), EngineError> {
         match self {
             Self::Read(reader) => reader.spend_bytes(records, 0),
@@ -39,16 +39,16 @@ impl Payer<'_> {
     }
 }
 
-pub(crate) struct View<'a> {
+pub(crate) struct ListView<'a> {
     pub(super) reader: &'a dyn Reader,
-    pub(super) payer: Payer<'a>,
-    pub(super) form: Form<'a>,
+    pub(super) payer: CostMeter<'a>,
+    pub(super) form: Storage<'a>,
 }
 
-impl<'a> View<'a> {
+impl<'a> ListView<'a> {
     /// The list with this record, for a read command.
     pub(crate) fn of(on: &ReadContext<'a>, record: &'a Record<'_>) -> Result<Self, EngineError> {
-        Ok(Self { payer: Payer::Read(on.budgeted), ..Self::unlimited(on.reader, record)? })
+        Ok(Self { payer: CostMeter::Read(on.budgeted), ..Self::unlimited(on.reader, record)? })
     }
 
     /// The list with this record, for a caller that limits its own work.
@@ -58,17 +58,17 @@ impl<'a> View<'a> {
     ) -> Result<Self, EngineError> {
         let bytes = record.payload();
         let form = if record.head().is_spread {
-            Form::Large(Large::decode(bytes)?)
+            Storage::Large(LargeList::decode(bytes)?)
         } else {
-            Form::Small { bytes, count: packed::count(bytes)? as u64 }
+            Storage::Small { bytes, count: packed::count(bytes)? as u64 }
         };
-        Ok(Self { reader, payer: Payer::Nobody, form })
+        Ok(Self { reader, payer: CostMeter::Nobody, form })
     }
 
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
-            Form::Small { count, .. } => *count,
-            Form::Large(large) => large.len(),
+            Storage::Small { count, .. } => *count,
+            Storage::Large(large) => large.len(),
         }
     }
 
@@ -76,7 +76,7 @@ impl<'a> View<'a> {
     /// element that equals `wanted`.
     pub(super) fn search(
         &self,
-        (end, count): (End, u64),
+        (end, count): (ListEnd, u64),
         wanted: &[u8],
         found: &mut dyn FnMut(u64) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
@@ -102,7 +102,7 @@ impl<'a> View<'a> {
         count: u64,
         visitor: &mut dyn FnMut(&FoundValue<'_>) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
-        self.visit_from((End::Left, first..first + count), 1, visitor)
+        self.visit_from((ListEnd::Left, first..first + count), 1, visitor)
     }
 
     /// Visits the elements at `indexes`, starting at `end`. A visit from the right must start at
@@ -110,30 +110,32 @@ impl<'a> View<'a> {
     #[inline]
     fn visit_from(
         &self,
-        (end, indexes): (End, Range<u64>),
+        (end, indexes): (ListEnd, Range<u64>),
         per_record: u64,
         mut visitor: impl FnMut(&FoundValue<'_>) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
         match &self.form {
-            Form::Small { bytes, .. } => {
+            Storage::Small { bytes, .. } => {
                 let [start, after] = [indexes.start, indexes.end]
                     .map(|it| usize::try_from(it).unwrap_or(usize::MAX));
                 let mut elements = packed::elements(bytes).take(after).skip(start);
                 let goes_on =
                     |it: packed::Element<'_>| visitor(&FoundValue::Small(it.name)).is_continue();
                 match end {
-                    End::Left => elements.all(goes_on),
-                    End::Right => Vec::from_iter(elements).into_iter().rev().all(goes_on),
+                    ListEnd::Left => elements.all(goes_on),
+                    ListEnd::Right => Vec::from_iter(elements).into_iter().rev().all(goes_on),
                 };
                 Ok(())
             }
-            Form::Large(large) => large.visit(self.reader, end, &indexes, &mut |run| match run {
-                Run::One(element) => Ok(visitor(element)),
-                Run::Chunk(chunk) => {
-                    self.payer.spend(chunk.len() / per_record)?;
-                    Ok(chunk.elements(end).try_for_each(|it| visitor(&FoundValue::Small(it))))
-                }
-            }),
+            Storage::Large(large) => {
+                large.visit(self.reader, end, &indexes, &mut |run| match run {
+                    ElementRun::One(element) => Ok(visitor(element)),
+                    ElementRun::Chunk(chunk) => {
+                        self.payer.spend(chunk.len() / per_record)?;
+                        Ok(chunk.elements(end).try_for_each(|it| visitor(&FoundValue::Small(it))))
+                    }
+                })
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
@@ -12,12 +12,12 @@ use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
 use crate::types::candidates::Candidates;
 use crate::types::candidates::subtracted::ExcludedSets;
-use crate::types::dictionary::Dictionary;
-use crate::types::editing::Editor;
+use crate::types::dictionary::CollectionView;
+use crate::types::editing::CollectionEditor;
 use crate::types::gathered::MemberBuffer;
 
 /// How sets are combined.
@@ -77,7 +77,7 @@ fn operate(
     operation: Operation,
     take: MemberSink<'_>,
 ) -> Result<(), EngineError> {
-    let set = |record: Option<_>| record.map(|it| Dictionary::of(reader, it)).transpose();
+    let set = |record: Option<_>| record.map(|it| CollectionView::of(reader, it)).transpose();
     let mut sets: Vec<_> = records.iter().map(Option::as_ref).map(set).collect::<Result<_, _>>()?;
     match operation {
         Operation::Unite => {
@@ -85,7 +85,7 @@ fn operate(
         }
         Operation::Intersect => {
             // Starting with the smallest set means the fewest lookups in the others.
-            sets.sort_by_key(|set| set.as_ref().map_or(0, Dictionary::len));
+            sets.sort_by_key(|set| set.as_ref().map_or(0, CollectionView::len));
             let Some(sets) = sets.into_iter().collect::<Option<Vec<_>>>() else { return Ok(()) };
             let Some((first, others)) = sets.split_first() else { return Ok(()) };
             let keep_common = |batch: &mut Candidates| {
@@ -103,17 +103,17 @@ fn operate(
 }
 
 /// SINTER, SUNION, SDIFF key [key ...].
-pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let find = |key| on.find_kind(key, Kind::Set);
     let records: Vec<_> = args.iter_from(1).map(find).collect::<Result<_, _>>()?;
     let members = gather(on.reader, &records, Operation::of(id), on.gather())?;
-    let mut list = on.list_reply(Shape::Set);
+    let mut list = on.list_reply(ReplyShape::Set);
     members.iter().for_each(|(member, _)| list.push(member));
     Ok(list.finish())
 }
 
 /// SINTERCARD numkeys key [key ...] [LIMIT limit].
-pub(super) fn sintercard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn sintercard(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let count = number::parse(args.at(1)).and_then(|count| usize::try_from(count).ok());
     let Some(count @ 1..) = count else {
         return Ok(Reply::err("numkeys should be greater than 0"));
@@ -140,7 +140,7 @@ pub(super) fn sintercard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SINTERSTORE, SUNIONSTORE, SDIFFSTORE destination key [key ...].
-pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let mut records = Vec::new();
     for key in args.iter_from(2) {
         let place = on.place(key);
@@ -153,7 +153,7 @@ pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
     let mut members = gather(on.store.engine(), &records, Operation::of(id), on.gather())?;
     let place = on.place(args.at(1));
     let old = on.find_brief(&place)?;
-    let mut destination = Editor::new(on, place, old, Kind::Set);
+    let mut destination = CollectionEditor::new(on, place, old, Kind::Set);
     change::fill(on, &mut destination, &mut members)?;
     destination.close_result(on, id)?;
     Ok::<_, EarlyExit>(Reply::Int(i64::try_from(members.len()).unwrap_or(i64::MAX)))

@@ -4,18 +4,18 @@ use std::ops::ControlFlow;
 
 use quorate_api::Reply;
 use quorate_engine::Reader;
-use quorate_rdb::{self as rdb, Piece};
+use quorate_rdb::{self as rdb, ValuePiece};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::{Encoding, Record};
-use crate::types::data_type::{DataType, ReadResult};
-use crate::types::dictionary::Dictionary;
+use crate::types::data_type::{ReadResult, TypeOps};
+use crate::types::dictionary::CollectionView;
 use crate::types::pieces::Cursor;
-use crate::types::restoring::{Elements, Target};
+use crate::types::restoring::{TargetKey, ValueArgs};
 
-pub(crate) const TYPE: DataType = DataType {
+pub(crate) const TYPE: TypeOps = TypeOps {
     read: Some(super::read),
     encoding: |record| match record.head().encoding {
         Encoding::Auto => "intset",
@@ -25,16 +25,16 @@ pub(crate) const TYPE: DataType = DataType {
     records_beside: |_, _, _| Ok(Vec::new()),
     content,
     rdb: rdb::Kind::Set,
-    rdb_elements: |reader, record| Ok(Some(Dictionary::of(reader, record)?.len())),
+    rdb_elements: |reader, record| Ok(Some(CollectionView::of(reader, record)?.len())),
     next_piece,
     next_group_part: |_, _, _| Ok(None),
     are_valid: |_| true,
     restore,
 };
 
-fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
+fn content(on: &ReadContext<'_>, record: &Record<'_>) -> CommandResult {
     let mut members = Vec::new();
-    Dictionary::of(on.reader, record)?.visit(&mut |name, _| {
+    CollectionView::of(on.reader, record)?.visit(&mut |name, _| {
         members.push(on.copies.reply(name));
         ControlFlow::Continue(())
     })?;
@@ -45,15 +45,15 @@ fn next_piece(
     cursor: &mut Cursor,
     reader: &dyn Reader,
     record: &Record<'_>,
-) -> ReadResult<Option<Piece>> {
+) -> ReadResult<Option<ValuePiece>> {
     let all = cursor.by_name(reader, record)?;
-    Ok(Some(Piece::Set(all.into_iter().map(|it| it.name).collect())))
+    Ok(Some(ValuePiece::Set(all.into_iter().map(|it| it.name).collect())))
 }
 
 fn restore(
     on: &mut WriteContext<'_>,
-    target: Target<'_>,
-    elements: Elements<'_>,
+    target: TargetKey<'_>,
+    elements: ValueArgs<'_>,
 ) -> Result<(), EarlyExit> {
     let mut set = target.edit(on, elements)?;
     for name in elements.args.iter_from(elements.first).step_by(2) {

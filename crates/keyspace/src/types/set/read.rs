@@ -2,46 +2,46 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, Kind, Reply};
 
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 use crate::store::chance::SplitMix;
-use crate::types::dictionary::{self, Dictionary};
+use crate::types::dictionary::{self, CollectionView};
 use crate::types::random;
 use crate::types::scan;
 
 /// SMISMEMBER key member [member ...].
-pub(super) fn smismember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn smismember(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let record = on.find_kind(args.at(1), Kind::Set)?;
-    let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
+    let set = record.as_ref().map(|record| CollectionView::of(on.reader, record)).transpose()?;
     Ok(dictionary::reply_each(set.as_ref(), args, |_, found| {
         Ok(Reply::Int(found.is_some().into()))
     })?)
 }
 
 /// SISMEMBER key member.
-pub(super) fn sismember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn sismember(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(record) = on.find_kind(args.at(1), Kind::Set)? else { return Ok(Reply::Int(0)) };
-    let found = Dictionary::of(on.reader, &record)?.get(args.at(2))?;
+    let found = CollectionView::of(on.reader, &record)?.get(args.at(2))?;
     Ok(Reply::Int(found.is_some().into()))
 }
 
 /// SCARD key.
-pub(super) fn scard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn scard(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let record = on.find_kind(args.at(1), Kind::Set)?;
     let count =
-        record.map_or(Ok(0), |record| Dictionary::of(on.reader, &record).map(|set| set.len()));
+        record.map_or(Ok(0), |record| CollectionView::of(on.reader, &record).map(|set| set.len()));
     Ok(Reply::Int(i64::try_from(count?).unwrap_or(i64::MAX)))
 }
 
 /// SMEMBERS key.
-pub(super) fn smembers(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let mut members = on.list_reply(Shape::Set);
+pub(super) fn smembers(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
+    let mut members = on.list_reply(ReplyShape::Set);
     if let Some(record) = on.find_kind(args.at(1), Kind::Set)? {
-        Dictionary::of(on.reader, &record)?.visit(&mut |member, _| {
+        CollectionView::of(on.reader, &record)?.visit(&mut |member, _| {
             members.push(member);
             ControlFlow::Continue(())
         })?;
@@ -50,7 +50,7 @@ pub(super) fn smembers(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SRANDMEMBER key [count].
-pub(super) fn srandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn srandmember(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let count = args.get(2).map(number::parse_or_error).transpose()?;
     if args.len() > 3 {
         return Err(Reply::syntax().into());
@@ -58,7 +58,7 @@ pub(super) fn srandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find_kind(args.at(1), Kind::Set)? else {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
-    let set = Dictionary::of(on.reader, &record)?;
+    let set = CollectionView::of(on.reader, &record)?;
     let cost = on.draw(count, set.len())?;
     let mut chance = SplitMix::new(on.random());
     let found = match count {
@@ -75,7 +75,7 @@ pub(super) fn srandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count].
-pub(super) fn sscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn sscan(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     scan::elements(on, args, Kind::Set, |member, _, found| {
         found.push(member);
         Ok(())

@@ -7,14 +7,14 @@ use super::members::ZsetEditor;
 use super::order::Direction;
 use super::request::{ImpliedOptions, RangeKind, RangeRequest, Request};
 use super::score;
-use super::slice::{Member, Slice};
+use super::slice::{Member, MemberRange};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::patience::BlockTimeout;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::types::dictionary::Dictionary;
-use crate::types::editing::Editor;
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::types::dictionary::CollectionView;
+use crate::types::editing::CollectionEditor;
 use crate::types::gathered::MemberBuffer;
 
 /// The number of members as a reply.
@@ -118,7 +118,7 @@ impl AddOptions {
 
 /// ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...], ZINCRBY key increment
 /// member.
-pub(super) fn zadd(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn zadd(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let (options, at) = AddOptions::parse(args, id == Id::Zincrby)?;
     // All scores are checked before anything is changed. One score needs no allocation.
     let first = score::parse_or_error(args.at(at))?;
@@ -149,7 +149,7 @@ pub(crate) fn adds_one(id: Id, args: Args<'_>) -> bool {
 }
 
 /// ZREM key member [member ...].
-pub(super) fn zrem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zrem(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut set = ZsetEditor::open(on, args.at(1))?;
     let mut removed = 0;
     for member in args.iter_from(2) {
@@ -168,7 +168,7 @@ pub(super) fn range(by: RangeKind, args: Args<'_>) -> Result<RangeRequest<'_>, E
 }
 
 /// ZREMRANGEBYRANK key start stop, ZREMRANGEBYSCORE and ZREMRANGEBYLEX key min max.
-pub(super) fn zremrange(on: &mut WriteContext<'_>, by: RangeKind, args: Args<'_>) -> Outcome {
+pub(super) fn zremrange(on: &mut WriteContext<'_>, by: RangeKind, args: Args<'_>) -> CommandResult {
     let wanted = range(by, args)?;
     let mut set = ZsetEditor::open(on, args.at(1))?;
     let slice = wanted.slice(&set.view(on), Direction::Up)?;
@@ -194,13 +194,17 @@ fn pop(
     direction: Direction,
     count: u64,
 ) -> Result<Vec<Member>, EarlyExit> {
-    let popped = set.take(on, &Slice::from_end(direction, 0, count))?;
+    let popped = set.take(on, &MemberRange::from_end(direction, 0, count))?;
     set.close_as(on, if direction == Direction::Up { "zpopmin" } else { "zpopmax" })?;
     Ok(popped)
 }
 
 /// ZPOPMIN key [count], ZPOPMAX key [count].
-pub(super) fn zpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<'_>) -> Outcome {
+pub(super) fn zpop(
+    on: &mut WriteContext<'_>,
+    direction: Direction,
+    args: Args<'_>,
+) -> CommandResult {
     if args.len() > 3 {
         return Err(Reply::syntax().into());
     }
@@ -229,7 +233,11 @@ fn positive(text: &[u8], wrong: &'static str) -> Result<u64, EarlyExit> {
 }
 
 /// BZPOPMIN, BZPOPMAX key [key ...] timeout.
-pub(super) fn bzpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<'_>) -> Outcome {
+pub(super) fn bzpop(
+    on: &mut WriteContext<'_>,
+    direction: Direction,
+    args: Args<'_>,
+) -> CommandResult {
     let keys = args.len() - 2;
     BlockTimeout::of_seconds(args.at(keys + 1))?;
     for key in args.iter_from(1).take(keys) {
@@ -245,7 +253,7 @@ pub(super) fn bzpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<
 }
 
 /// BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count].
-pub(super) fn bzmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bzmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let patience = BlockTimeout::of_seconds(args.at(1));
     // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
@@ -285,7 +293,7 @@ impl PopArgs {
 }
 
 /// ZMPOP numkeys key [key ...] <MIN | MAX> [COUNT count]; `first` is the index of numkeys.
-pub(super) fn zmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> Outcome {
+pub(super) fn zmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> CommandResult {
     let PopArgs { keys, direction, count } = PopArgs::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {
         let set = ZsetEditor::open(on, key)?;
@@ -308,7 +316,7 @@ pub(super) fn store(
     id: Id,
     key: &[u8],
     mut members: MemberBuffer,
-) -> Outcome {
+) -> CommandResult {
     let mut set = ZsetEditor::instead(on, key)?;
     set.fill(on, &mut members)?;
     set.close_result(on, id)?;
@@ -322,7 +330,7 @@ pub(super) fn source(args: Args<'_>) -> Result<Request<'_>, EarlyExit> {
 }
 
 /// ZRANGESTORE dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count].
-pub(super) fn zrangestore(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zrangestore(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let request = source(args)?;
     let place = on.place(args.at(2));
     let mut members = on.gather();
@@ -330,7 +338,7 @@ pub(super) fn zrangestore(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome 
         None => {}
         Some(record) if record.kind() != Kind::Zset => return Err(wrong_type()),
         Some(record) => {
-            let set = Dictionary::of(on.store.engine(), &record)?;
+            let set = CollectionView::of(on.store.engine(), &record)?;
             request.slice(&set)?.visit(&set, &mut |member, score| members.push(member, score))?;
         }
     }
@@ -341,10 +349,10 @@ pub(super) fn zrangestore(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome 
 /// encoded score, as in KV.RESTORE.
 pub(crate) fn restore(
     on: &mut WriteContext<'_>,
-    collection: Editor<'_>,
+    collection: CollectionEditor<'_>,
     args: Args<'_>,
     first: usize,
-) -> Outcome {
+) -> CommandResult {
     let (mut words, mut members) = (args.iter_from(first), Vec::new());
     while let (Some(member), Some(score)) = (words.next(), words.next()) {
         let score = score::decode(score).ok().filter(|score| !score.is_nan());

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
@@ -12,11 +12,11 @@ use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::Record;
 use crate::types::candidates::Candidates;
 use crate::types::candidates::subtracted::ExcludedSets;
-use crate::types::dictionary::{Dictionary, Form};
+use crate::types::dictionary::{CollectionView, Storage};
 use crate::types::gathered::MemberBuffer;
 
 /// From this cluster format on, AGGREGATE supports COUNT.
@@ -63,13 +63,13 @@ fn number_or_0(score: f64) -> f64 {
 }
 
 /// The properties that follow from a command's name.
-struct Command {
+struct CommandTraits {
     operation: Operation,
     stores: bool,
     only_counts: bool,
 }
 
-impl Command {
+impl CommandTraits {
     fn of(id: Id) -> Option<Self> {
         let operation = match id {
             Id::Zunion | Id::Zunionstore => Operation::Union,
@@ -113,7 +113,7 @@ struct Options {
 impl Options {
     fn parse(
         args: Args<'_>,
-        command: &Command,
+        command: &CommandTraits,
         keys: usize,
         knows_count: bool,
     ) -> Result<Self, EarlyExit> {
@@ -156,7 +156,7 @@ impl Options {
 
 /// One of the sets that are combined.
 struct Source<'a> {
-    all: Dictionary<'a>,
+    all: CollectionView<'a>,
     weight: f64,
     /// Each score counts as 1.
     only_counts: bool,
@@ -172,8 +172,8 @@ impl<'a> Source<'a> {
         weight: f64,
         aggregate: Aggregate,
     ) -> Result<Self, EngineError> {
-        let none = || Ok(Dictionary::new(reader, Form::Packed { bytes: b"", count: 0 }));
-        let all = record.map_or_else(none, |record| Dictionary::of(reader, record))?;
+        let none = || Ok(CollectionView::new(reader, Storage::Packed { bytes: b"", count: 0 }));
+        let all = record.map_or_else(none, |record| CollectionView::of(reader, record))?;
         Ok(Self { all, weight, only_counts: aggregate == Aggregate::Count })
     }
 
@@ -288,8 +288,8 @@ fn records<'r>(
 /// ZUNION, ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]]
 /// [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES], ZDIFF numkeys key [key ...] [WITHSCORES],
 /// ZINTERCARD numkeys key [key ...] [LIMIT limit].
-pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
-    let command = Command::of(id).filter(|command| !command.stores)?;
+pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
+    let command = CommandTraits::of(id).filter(|command| !command.stores)?;
     let answer = || {
         let at = command.numkeys();
         let keys = count_keys(args, at, on.name)?;
@@ -301,7 +301,7 @@ pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
         }
         members.sort_by_score();
         let mut list =
-            on.list_reply(if options.with_scores { Shape::Scored } else { Shape::Array });
+            on.list_reply(if options.with_scores { ReplyShape::Scored } else { ReplyShape::Array });
         for (name, score) in members.iter() {
             list.push(name);
             if options.with_scores {
@@ -315,8 +315,8 @@ pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
 
 /// ZUNIONSTORE, ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]]
 /// [AGGREGATE <SUM | MIN | MAX | COUNT>], ZDIFFSTORE destination numkeys key [key ...].
-pub(super) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
-    let command = Command::of(id).filter(|command| command.stores)?;
+pub(super) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
+    let command = CommandTraits::of(id).filter(|command| command.stores)?;
     let mut answer = || {
         let at = command.numkeys();
         let keys = count_keys(args, at, on.name)?;

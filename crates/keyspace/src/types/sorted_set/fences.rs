@@ -7,11 +7,12 @@ use quorate_engine::EngineError;
 
 use super::known_fences::FenceCache;
 use super::order::{
-    Direction, END, Fence, START, STRETCH_MAX, ScoreIndex, fence_key, member_key, place, place_in,
+    Direction, END, RankFence, START, STRETCH_MAX, ScoreIndex, fence_key, member_key, place,
+    place_in,
 };
 use crate::context::applying::WriteContext;
 use crate::layout::space::damaged;
-use crate::types::dictionary::LargeMeta;
+use crate::types::dictionary::CollectionMeta;
 use crate::types::gathered::MemberBuffer;
 
 /// The number of members in the first part when a stretch (the members from one fence to the next)
@@ -29,7 +30,7 @@ pub(crate) const FENCES_MAX: u32 = if cfg!(test) { 4 } else { 256 };
 /// Adds a member. `set` must already count it.
 pub(super) fn enter(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
     score: f64,
     member: &[u8],
 ) -> Result<(), EngineError> {
@@ -46,8 +47,8 @@ pub(super) fn enter(
 /// Adds one to the number of members after this fence, which was `count` until now.
 fn count_one_more(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
-    (fence, count): &Fence,
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
+    (fence, count): &RankFence,
 ) -> Result<(), EngineError> {
     let (place, count) = (place_in(fence), count + 1);
     for level in 1..=set.top_level {
@@ -71,7 +72,7 @@ fn count_one_more(
 /// the top one has few enough.
 fn divide_above(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
     place: &[u8],
 ) -> Result<(), EngineError> {
     if set.fences <= FENCES_MAX || on.store.format() < LEVELS_FORMAT {
@@ -151,7 +152,7 @@ impl LevelBuilder {
 /// so the command would have to be applied as one long entry.
 pub(super) fn fill(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
     members: &MemberBuffer,
 ) -> Result<(), EngineError> {
     for (member, score) in members.iter() {
@@ -186,7 +187,7 @@ pub(super) fn fill(
 /// Divides the stretch after `fence`, which has this many members, into two.
 fn cut(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
     fence: &[u8],
     count: u64,
 ) -> Result<(), EngineError> {
@@ -203,7 +204,7 @@ fn cut(
 /// Removes a member. `set` must no longer count it.
 pub(super) fn leave(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
     score: f64,
     member: &[u8],
 ) -> Result<(), EngineError> {
@@ -219,8 +220,8 @@ pub(super) fn leave(
 /// Subtracts one from the number of members after this fence, which was `count` until now.
 fn count_one_less(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
-    (fence, count): &Fence,
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
+    (fence, count): &RankFence,
 ) -> Result<(), EngineError> {
     // An empty stretch keeps its fence as long as the level above has a fence at the same position.
     let (mut kept, mut gone) = (fence_key(set, 0, START), Vec::new());
@@ -253,7 +254,7 @@ fn count_one_less(
 /// Gives a member another score.
 pub(super) fn shift(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut LargeMeta, &mut FenceCache),
+    (set, known): (&mut CollectionMeta, &mut FenceCache),
     [old, new]: [f64; 2],
     member: &[u8],
 ) -> Result<(), EngineError> {

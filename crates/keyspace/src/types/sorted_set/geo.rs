@@ -13,11 +13,11 @@ use self::point::Point;
 use super::{change, score};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
-use crate::types::dictionary::Dictionary;
+use crate::context::stop::CommandResult;
+use crate::types::dictionary::CollectionView;
 
 /// Executes a geospatial write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Geoadd => geoadd(on, args),
         Id::Geosearchstore | Id::Georadius | Id::Georadiusbymember => search::store(on, id, args),
@@ -26,7 +26,7 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
 }
 
 /// Executes a geospatial read. Returns `None` for any other command.
-pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<CommandResult> {
     Some(match id {
         Id::Geodist => geodist(on, args),
         Id::Geohash => of_each(on, args, |point| {
@@ -39,7 +39,7 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
 }
 
 /// Returns the coordinates of a member.
-fn locate(set: &Dictionary<'_>, member: &[u8]) -> Result<Option<Point>, EngineError> {
+fn locate(set: &CollectionView<'_>, member: &[u8]) -> Result<Option<Point>, EngineError> {
     let score = set.get(member)?.map(|value| score::decode(&value)).transpose()?;
     Ok(score.map(Point::of_score))
 }
@@ -55,7 +55,7 @@ fn distance(number: f64) -> Reply {
 
 /// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]. It runs as
 /// a ZADD whose scores encode the coordinates.
-fn geoadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+fn geoadd(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let is_option = |word: &&[u8]| ["NX", "XX", "CH"].iter().any(|name| is(word, name));
     let options = args.iter_from(2).take_while(is_option).count();
     let has = |name: &str| args.iter_from(2).take(options).any(|word| is(word, name));
@@ -77,13 +77,13 @@ fn is(word: &[u8], name: &str) -> bool {
 }
 
 /// GEODIST key member1 member2 [M | KM | FT | MI].
-fn geodist(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+fn geodist(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     if args.len() > 5 {
         return Ok(Reply::syntax());
     }
     let unit = args.get(4).map_or(Ok(1.0), request::meters)?;
     let Some(record) = on.find_kind(args.at(1), Kind::Zset)? else { return Ok(Reply::Nil) };
-    let set = Dictionary::of(on.reader, &record)?;
+    let set = CollectionView::of(on.reader, &record)?;
     let (Some(one), Some(other)) = (locate(&set, args.at(2))?, locate(&set, args.at(3))?) else {
         return Ok(Reply::Nil);
     };
@@ -91,9 +91,13 @@ fn geodist(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// GEOHASH key [member [member ...]], GEOPOS with the same arguments.
-fn of_each(on: &ReadContext<'_>, args: Args<'_>, tell: fn(Option<Point>) -> Reply) -> Outcome {
+fn of_each(
+    on: &ReadContext<'_>,
+    args: Args<'_>,
+    tell: fn(Option<Point>) -> Reply,
+) -> CommandResult {
     let record = on.find_kind(args.at(1), Kind::Zset)?;
-    let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
+    let set = record.as_ref().map(|record| CollectionView::of(on.reader, record)).transpose()?;
     let point = |member| set.as_ref().map_or(Ok(None), |set| locate(set, member));
     let told = args.iter_from(2).map(|member| point(member).map(tell));
     Ok(Reply::Array(told.collect::<Result<_, EngineError>>()?))

@@ -11,10 +11,10 @@ use std::ops::{Bound, ControlFlow};
 
 use quorate_engine::EngineError;
 
-use super::order::{Direction, END, Fence, START, ScoreIndex, fence_key};
+use super::order::{Direction, END, RankFence, START, ScoreIndex, fence_key};
 use crate::context::applying::WriteContext;
 use crate::layout::space::{KeyBuf, damaged};
-use crate::types::dictionary::LargeMeta;
+use crate::types::dictionary::CollectionMeta;
 
 /// With fewer searches than this, loading all fences into memory is not worthwhile.
 const SEARCHES_MIN: u64 = 16;
@@ -43,10 +43,10 @@ impl FenceCache {
     pub(super) fn fence_of(
         &mut self,
         on: &WriteContext<'_>,
-        set: &LargeMeta,
+        set: &CollectionMeta,
         level: u8,
         place: &[u8],
-    ) -> Result<Fence, EngineError> {
+    ) -> Result<RankFence, EngineError> {
         let order = ScoreIndex { reader: on.store.engine(), set };
         self.searches += 1;
         if matches!(self.copy, CacheState::NotYet)

@@ -4,18 +4,18 @@ use quorate_api::{CommandId, Kind};
 use quorate_engine::EngineError;
 
 use super::known_fences::FenceCache;
-use super::slice::{Member, Slice};
+use super::slice::{Member, MemberRange};
 use super::{fences, score};
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
-use crate::store::event::Event;
-use crate::types::dictionary::Dictionary;
-use crate::types::editing::{Editor, Form};
+use crate::store::event::KeyspaceEvent;
+use crate::types::dictionary::CollectionView;
+use crate::types::editing::{CollectionEditor, Storage};
 use crate::types::gathered::MemberBuffer;
 use crate::types::packed;
 
 pub(super) struct ZsetEditor<'k> {
-    all: Editor<'k>,
+    all: CollectionEditor<'k>,
     fences: FenceCache,
 }
 
@@ -23,11 +23,11 @@ impl<'k> ZsetEditor<'k> {
     /// Opens the sorted set at `key`. A missing key gives an empty set, and a key of another type
     /// gives the WRONGTYPE error.
     pub(super) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, EarlyExit> {
-        Editor::open(on, key, Kind::Zset).map(Self::of)
+        CollectionEditor::open(on, key, Kind::Zset).map(Self::of)
     }
 
     /// The members of this collection.
-    pub(super) fn of(all: Editor<'k>) -> Self {
+    pub(super) fn of(all: CollectionEditor<'k>) -> Self {
         Self { all, fences: FenceCache::default() }
     }
 
@@ -35,11 +35,11 @@ impl<'k> ZsetEditor<'k> {
     pub(super) fn instead(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, EngineError> {
         let place = on.place(key);
         let old = on.find_brief(&place)?;
-        Ok(Self::of(Editor::new(on, place, old, Kind::Zset)))
+        Ok(Self::of(CollectionEditor::new(on, place, old, Kind::Zset)))
     }
 
     /// The members by name.
-    pub(super) fn all(&self) -> &Editor<'k> {
+    pub(super) fn all(&self) -> &CollectionEditor<'k> {
         &self.all
     }
 
@@ -49,7 +49,7 @@ impl<'k> ZsetEditor<'k> {
     }
 
     /// Returns a read-only view of the members.
-    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> Dictionary<'a> {
+    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> CollectionView<'a> {
         self.all.dictionary(on)
     }
 
@@ -76,7 +76,7 @@ impl<'k> ZsetEditor<'k> {
             return Ok(());
         }
         self.spread(on)?;
-        let Form::Spread(spread) = &mut self.all.form else { return Ok(()) };
+        let Storage::Spread(spread) = &mut self.all.form else { return Ok(()) };
         on.store.put_copy(spread.key(member).as_slice(), &score::encode(new))?;
         if let Some(old) = old {
             fences::shift(on, (spread, &mut self.fences), [old, new], member)?;
@@ -98,7 +98,7 @@ impl<'k> ZsetEditor<'k> {
             members.sort_by_score();
         }
         self.all.fill(on, members, |score| score::encode(score::plain(score)))?;
-        let Form::Spread(spread) = &mut self.all.form else { return Ok(()) };
+        let Storage::Spread(spread) = &mut self.all.form else { return Ok(()) };
         members.sort_by_score();
         fences::fill(on, (spread, &mut self.fences), members)
     }
@@ -106,7 +106,7 @@ impl<'k> ZsetEditor<'k> {
     /// Adds a member to the key's record; false if the members are stored in separate records or
     /// there is not enough space.
     fn put_small(&mut self, member: &[u8], new: f64) -> bool {
-        let Form::Packed { bytes, count } = &mut self.all.form else { return false };
+        let Storage::Packed { bytes, count } = &mut self.all.form else { return false };
         let (value, old) = (score::encode(new), packed::find(bytes, member));
         let freed = old.as_ref().map_or(0, |old| old.range().len());
         let is_new = old.is_none();
@@ -131,10 +131,10 @@ impl<'k> ZsetEditor<'k> {
 
     /// Moves the members to separate records.
     fn spread(&mut self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
-        let Form::Packed { bytes, .. } = &self.all.form else { return Ok(()) };
+        let Storage::Packed { bytes, .. } = &self.all.form else { return Ok(()) };
         let bytes = bytes.clone();
         self.all.make_spread(on)?;
-        let Form::Spread(spread) = &mut self.all.form else { return Ok(()) };
+        let Storage::Spread(spread) = &mut self.all.form else { return Ok(()) };
         for element in packed::elements(&bytes) {
             fences::enter(
                 on,
@@ -154,7 +154,7 @@ impl<'k> ZsetEditor<'k> {
         score: f64,
     ) -> Result<(), EngineError> {
         self.all.remove(on, member)?;
-        if let Form::Spread(spread) = &mut self.all.form {
+        if let Storage::Spread(spread) = &mut self.all.form {
             fences::leave(on, (spread, &mut self.fences), score, member)?;
         }
         Ok(())
@@ -164,7 +164,7 @@ impl<'k> ZsetEditor<'k> {
     pub(super) fn take(
         &mut self,
         on: &mut WriteContext<'_>,
-        slice: &Slice,
+        slice: &MemberRange,
     ) -> Result<Vec<Member>, EngineError> {
         let members = slice.members(&self.view(on))?;
         if members.len() as u64 == self.len() {
@@ -188,7 +188,7 @@ impl<'k> ZsetEditor<'k> {
         on: &mut WriteContext<'_>,
         name: &'static str,
     ) -> Result<(), EngineError> {
-        self.all.close_as(on, Event::sorted_set(name))
+        self.all.close_as(on, KeyspaceEvent::sorted_set(name))
     }
 
     pub(super) fn close_result(

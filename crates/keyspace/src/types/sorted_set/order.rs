@@ -26,7 +26,7 @@ use quorate_engine::{EngineError, FoundValue, Reader};
 use super::score;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
-use crate::types::dictionary::LargeMeta;
+use crate::types::dictionary::CollectionMeta;
 
 /// The tag of the score index records, among all records of a sorted set.
 const MEMBERS: u8 = 1;
@@ -64,28 +64,28 @@ pub(super) fn member_at(place: &[u8]) -> Option<(f64, &[u8])> {
     Some((score::disordered(u64::from_be_bytes(*score)), member))
 }
 
-fn key(set: &LargeMeta, tag: u8, place: &[u8]) -> KeyBuf {
+fn key(set: &CollectionMeta, tag: u8, place: &[u8]) -> KeyBuf {
     let mut key = space::sub(set.object, &[tag]);
     key.push(place);
     key
 }
 
 /// Returns the key of a member's record in the score index.
-pub(super) fn member_key(set: &LargeMeta, score: f64, member: &[u8]) -> KeyBuf {
+pub(super) fn member_key(set: &CollectionMeta, score: f64, member: &[u8]) -> KeyBuf {
     let mut key = key(set, MEMBERS, &score::ordered(score).to_be_bytes());
     key.push(member);
     key
 }
 
 /// The key of a fence.
-pub(super) fn fence_key(set: &LargeMeta, level: u8, place: &[u8]) -> KeyBuf {
+pub(super) fn fence_key(set: &CollectionMeta, level: u8, place: &[u8]) -> KeyBuf {
     key(set, FENCES + level, place)
 }
 
 /// Returns the record tags of the score index, each with the number of such records in this large
 /// set. The fences of upper levels are too few to matter.
 pub(crate) fn records_beside(record: &Record<'_>) -> Result<[(u8, u64); 2], EngineError> {
-    let set = LargeMeta::decode(record.payload())?;
+    let set = CollectionMeta::decode(record.payload())?;
     Ok([(MEMBERS, set.count), (FENCES, set.fences.into())])
 }
 
@@ -95,7 +95,7 @@ pub(super) fn place_in(key: &KeyBuf) -> &[u8] {
 }
 
 /// The key of a fence, and the number of members between it and the next one.
-pub(super) type Fence = (KeyBuf, u64);
+pub(super) type RankFence = (KeyBuf, u64);
 
 /// Receives index positions, each with its record's value; `Break` ends the visit.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<()>;
@@ -104,7 +104,7 @@ type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<()>;
 #[derive(Clone, Copy)]
 pub(super) struct ScoreIndex<'a> {
     pub(super) reader: &'a dyn Reader,
-    pub(super) set: &'a LargeMeta,
+    pub(super) set: &'a CollectionMeta,
 }
 
 /// The part of the score index between two adjacent fences.
@@ -308,7 +308,7 @@ impl ScoreIndex<'_> {
     }
 
     /// Returns the last fence of `level` at or before the index position `place`.
-    pub(super) fn fence_of(&self, level: u8, place: &[u8]) -> Result<Fence, EngineError> {
+    pub(super) fn fence_of(&self, level: u8, place: &[u8]) -> Result<RankFence, EngineError> {
         let (first, mut behind) =
             (fence_key(self.set, level, START), fence_key(self.set, level, place));
         behind.push(b"\0");

@@ -4,20 +4,20 @@
 use std::ops::ControlFlow;
 
 use quorate_api::double::DoubleText;
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::EngineError;
 
 use super::order::{self, Direction};
 use super::request::{ImpliedOptions, RangeKind, RangeRequest, Request};
-use super::slice::{self, Slice};
+use super::slice::{self, MemberRange};
 use super::{change, score};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 use crate::layout::record::Record;
 use crate::store::chance::SplitMix;
-use crate::types::dictionary::{self, Dictionary};
+use crate::types::dictionary::{self, CollectionView};
 use crate::types::random;
 use crate::types::scan;
 
@@ -29,34 +29,34 @@ fn int(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-fn score_of(set: &Dictionary<'_>, member: &[u8]) -> Result<Option<f64>, EngineError> {
+fn score_of(set: &CollectionView<'_>, member: &[u8]) -> Result<Option<f64>, EngineError> {
     set.get(member)?.map(|value| score::decode(&value)).transpose()
 }
 
 /// ZSCORE key member.
-pub(super) fn zscore(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zscore(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(record) = find(on, args)? else { return Ok(Reply::Nil) };
-    let score = score_of(&Dictionary::of(on.reader, &record)?, args.at(2))?;
+    let score = score_of(&CollectionView::of(on.reader, &record)?, args.at(2))?;
     Ok(score.map_or(Reply::Nil, Reply::Double))
 }
 
 /// ZMSCORE key member [member ...].
-pub(super) fn zmscore(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zmscore(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let record = find(on, args)?;
-    let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
+    let set = record.as_ref().map(|record| CollectionView::of(on.reader, record)).transpose()?;
     Ok(dictionary::reply_each(set.as_ref(), args, |_, found| {
         found.map_or(Ok(Reply::Nil), |value| score::decode(&value).map(Reply::Double))
     })?)
 }
 
 /// ZCARD key.
-pub(super) fn zcard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zcard(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(record) = find(on, args)? else { return Ok(Reply::Int(0)) };
-    Ok(int(Dictionary::of(on.reader, &record)?.len()))
+    Ok(int(CollectionView::of(on.reader, &record)?.len()))
 }
 
 /// ZRANK key member [WITHSCORE], ZREVRANK with the same arguments.
-pub(super) fn zrank(on: &ReadContext<'_>, direction: Direction, args: Args<'_>) -> Outcome {
+pub(super) fn zrank(on: &ReadContext<'_>, direction: Direction, args: Args<'_>) -> CommandResult {
     let with_score = match args.get(3) {
         None => false,
         Some(_) if args.len() > 4 => return Ok(wrong_arity(on.name)),
@@ -65,7 +65,7 @@ pub(super) fn zrank(on: &ReadContext<'_>, direction: Direction, args: Args<'_>) 
     };
     let missing = || if with_score { Reply::NilArray } else { Reply::Nil };
     let Some(record) = find(on, args)? else { return Ok(missing()) };
-    let set = Dictionary::of(on.reader, &record)?;
+    let set = CollectionView::of(on.reader, &record)?;
     let Some(score) = score_of(&set, args.at(2))? else { return Ok(missing()) };
     let place = order::place(score, args.at(2));
     let rank = int(match direction {
@@ -76,17 +76,17 @@ pub(super) fn zrank(on: &ReadContext<'_>, direction: Direction, args: Args<'_>) 
 }
 
 /// ZCOUNT key min max, ZLEXCOUNT key min max.
-pub(super) fn zcount(on: &ReadContext<'_>, by: RangeKind, args: Args<'_>) -> Outcome {
+pub(super) fn zcount(on: &ReadContext<'_>, by: RangeKind, args: Args<'_>) -> CommandResult {
     let wanted = RangeRequest::parse(by, args.at(2), args.at(3))?;
     let Some(record) = find(on, args)? else { return Ok(Reply::Int(0)) };
-    let set = Dictionary::of(on.reader, &record)?;
+    let set = CollectionView::of(on.reader, &record)?;
     let [from, to] = wanted.between(&set)?;
     Ok(int(slice::count(&set, [&from, &to])?))
 }
 
 /// ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES], and the
 /// commands whose names stand for some of its options.
-pub(super) fn zrange(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn zrange(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let (by, direction) = match id {
         Id::Zrevrange => (Some(RangeKind::Rank), Some(Direction::Down)),
         Id::Zrangebyscore => (Some(RangeKind::Score), Some(Direction::Up)),
@@ -97,9 +97,10 @@ pub(super) fn zrange(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     };
     let request =
         Request::parse(args, ImpliedOptions { at: 2, by, direction, may_have_scores: true })?;
-    let mut list = on.list_reply(if request.with_scores { Shape::Scored } else { Shape::Array });
+    let mut list =
+        on.list_reply(if request.with_scores { ReplyShape::Scored } else { ReplyShape::Array });
     if let Some(record) = find(on, args)? {
-        let set = Dictionary::of(on.reader, &record)?;
+        let set = CollectionView::of(on.reader, &record)?;
         request.slice(&set)?.visit_until(&set, &mut |member, score| {
             list.push(member);
             if request.with_scores {
@@ -113,7 +114,7 @@ pub(super) fn zrange(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES].
-pub(super) fn zscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zscan(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     scan::elements(on, args, Kind::Zset, |member, value, found| {
         found.push(member);
         if let Some(value) = value {
@@ -125,7 +126,7 @@ pub(super) fn zscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// ZRANDMEMBER key [count [WITHSCORES]].
-pub(super) fn zrandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zrandmember(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let count = args.get(2).map(number::parse_or_error).transpose()?;
     let with_scores = match args.get(3) {
         None => false,
@@ -135,7 +136,7 @@ pub(super) fn zrandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = find(on, args)? else {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
-    let (set, mut chance) = (Dictionary::of(on.reader, &record)?, SplitMix::new(on.random()));
+    let (set, mut chance) = (CollectionView::of(on.reader, &record)?, SplitMix::new(on.random()));
     let cost = on.draw(count, set.len())?;
     let found = match count {
         None => {
@@ -156,18 +157,18 @@ pub(super) fn zrandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// All members with their scores, in the form of KV.CONTENT.
-pub(crate) fn content(set: &Dictionary<'_>) -> Outcome {
-    Ok(change::pairs(Slice::from_end(Direction::Up, 0, u64::MAX).members(set)?))
+pub(crate) fn content(set: &CollectionView<'_>) -> CommandResult {
+    Ok(change::pairs(MemberRange::from_end(Direction::Up, 0, u64::MAX).members(set)?))
 }
 
 /// Calls `take` for up to `count` members, in ascending or descending order, without the first
 /// `skip`.
 pub(crate) fn members_in_order(
-    set: &Dictionary<'_>,
+    set: &CollectionView<'_>,
     is_reversed: bool,
     [skip, count]: [u64; 2],
     take: &mut dyn FnMut(&[u8]),
 ) -> Result<(), EngineError> {
     let direction = if is_reversed { Direction::Down } else { Direction::Up };
-    Slice::from_end(direction, skip, count).visit(set, &mut |member, _| take(member))
+    MemberRange::from_end(direction, skip, count).visit(set, &mut |member, _| take(member))
 }

@@ -5,10 +5,10 @@ use quorate_engine::EngineError;
 
 use super::order::{self, Direction, END, START};
 use super::score;
-use super::slice::Slice;
+use super::slice::MemberRange;
 use crate::context::number;
 use crate::context::stop::EarlyExit;
-use crate::types::dictionary::Dictionary;
+use crate::types::dictionary::CollectionView;
 
 /// How members are selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum RangeKind {
 
 /// A limit of a range of names.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Bound<'a> {
+pub(super) enum LexBound<'a> {
     /// `-`.
     Lowest,
     /// `+`.
@@ -33,11 +33,11 @@ pub(super) enum Bound<'a> {
     Behind(&'a [u8]),
 }
 
-impl Bound<'_> {
+impl LexBound<'_> {
     /// Finds the index position of the first member after this bound by binary search, for a set
     /// whose scores differ. Redis promises nothing in that case, but still treats the names as
     /// sorted, which they often are.
-    fn search(self, set: &Dictionary<'_>) -> Result<Vec<u8>, EngineError> {
+    fn search(self, set: &CollectionView<'_>) -> Result<Vec<u8>, EngineError> {
         let is_passed = |name: &[u8]| match self {
             Self::Lowest => false,
             Self::Highest => true,
@@ -47,7 +47,7 @@ impl Bound<'_> {
         let (mut from, mut to, mut found) = (0, set.len(), END.to_vec());
         while from < to {
             let (middle, mut member) = (from + (to - from) / 2, None);
-            Slice::from_end(Direction::Up, middle, 1).visit(set, &mut |name, score| {
+            MemberRange::from_end(Direction::Up, middle, 1).visit(set, &mut |name, score| {
                 member = (!is_passed(name)).then(|| order::place(score, name));
             })?;
             match member {
@@ -65,7 +65,7 @@ pub(super) enum RangeRequest<'a> {
     Ranks(i64, i64),
     /// A half-open range of scores, with both limits encoded by `score::ordered`.
     Scores([u64; 2]),
-    Names([Bound<'a>; 2]),
+    Names([LexBound<'a>; 2]),
 }
 
 /// A limit of a range of scores: with `(` in front, the score itself is excluded.
@@ -79,14 +79,14 @@ fn score_bound(text: &[u8], is_upper: bool) -> Option<u64> {
     Some(ordered + u64::from(is_open != is_upper))
 }
 
-fn name_bound(text: &[u8], is_upper: bool) -> Option<Bound<'_>> {
+fn name_bound(text: &[u8], is_upper: bool) -> Option<LexBound<'_>> {
     match text {
-        b"-" => Some(Bound::Lowest),
-        b"+" => Some(Bound::Highest),
-        [b'[', name @ ..] if is_upper => Some(Bound::Behind(name)),
-        [b'[', name @ ..] => Some(Bound::Before(name)),
-        [b'(', name @ ..] if is_upper => Some(Bound::Before(name)),
-        [b'(', name @ ..] => Some(Bound::Behind(name)),
+        b"-" => Some(LexBound::Lowest),
+        b"+" => Some(LexBound::Highest),
+        [b'[', name @ ..] if is_upper => Some(LexBound::Behind(name)),
+        [b'[', name @ ..] => Some(LexBound::Before(name)),
+        [b'(', name @ ..] if is_upper => Some(LexBound::Before(name)),
+        [b'(', name @ ..] => Some(LexBound::Behind(name)),
         _ => None,
     }
 }
@@ -111,14 +111,14 @@ impl<'a> RangeRequest<'a> {
 
     /// Returns the two index positions that enclose the requested members. For a range of ranks,
     /// the positions enclose the whole set.
-    pub(super) fn between(&self, set: &Dictionary<'_>) -> Result<[Vec<u8>; 2], EngineError> {
+    pub(super) fn between(&self, set: &CollectionView<'_>) -> Result<[Vec<u8>; 2], EngineError> {
         match self {
             Self::Ranks(..) => Ok([START.to_vec(), END.to_vec()]),
             Self::Scores(bounds) => Ok(bounds.map(|bound| bound.to_be_bytes().to_vec())),
             Self::Names(bounds) => {
                 let score = |direction| {
                     let mut score = 0.0;
-                    Slice::from_end(direction, 0, 1).visit(set, &mut |_, end| score = end)?;
+                    MemberRange::from_end(direction, 0, 1).visit(set, &mut |_, end| score = end)?;
                     Ok::<_, EngineError>(score)
                 };
                 let (score, highest) = (score(Direction::Up)?, score(Direction::Down)?);
@@ -128,10 +128,12 @@ impl<'a> RangeRequest<'a> {
                 }
                 // All members have this score.
                 Ok(bounds.map(|bound| match bound {
-                    Bound::Lowest => START.to_vec(),
-                    Bound::Highest => END.to_vec(),
-                    Bound::Before(name) => order::place(score, name),
-                    Bound::Behind(name) => [order::place(score, name).as_slice(), b"\0"].concat(),
+                    LexBound::Lowest => START.to_vec(),
+                    LexBound::Highest => END.to_vec(),
+                    LexBound::Before(name) => order::place(score, name),
+                    LexBound::Behind(name) => {
+                        [order::place(score, name).as_slice(), b"\0"].concat()
+                    }
                 }))
             }
         }
@@ -140,18 +142,18 @@ impl<'a> RangeRequest<'a> {
     /// Returns the requested members as a slice that is visited in `direction`.
     pub(super) fn slice(
         &self,
-        set: &Dictionary<'_>,
+        set: &CollectionView<'_>,
         direction: Direction,
-    ) -> Result<Slice, EngineError> {
+    ) -> Result<MemberRange, EngineError> {
         let between = self.between(set)?;
         let Self::Ranks(first, last) = *self else {
-            return Ok(Slice { between, direction, skip: 0, take: u64::MAX });
+            return Ok(MemberRange { between, direction, skip: 0, take: u64::MAX });
         };
         let count = i64::try_from(set.len()).unwrap_or(i64::MAX);
         let from_start = |rank: i64| if rank < 0 { rank.saturating_add(count) } else { rank };
         let (first, last) = (from_start(first).max(0), from_start(last).min(count - 1));
         let take = u64::try_from(last.saturating_sub(first).saturating_add(1)).unwrap_or(0);
-        Ok(Slice { between, direction, skip: first.unsigned_abs(), take })
+        Ok(MemberRange { between, direction, skip: first.unsigned_abs(), take })
     }
 }
 
@@ -224,7 +226,7 @@ impl<'a> Request<'a> {
     }
 
     /// The selected members of `set`.
-    pub(super) fn slice(&self, set: &Dictionary<'_>) -> Result<Slice, EngineError> {
+    pub(super) fn slice(&self, set: &CollectionView<'_>) -> Result<MemberRange, EngineError> {
         let slice = self.wanted.slice(set, self.direction)?;
         if matches!(self.wanted, RangeRequest::Ranks(..)) {
             return Ok(slice);
@@ -234,6 +236,6 @@ impl<'a> Request<'a> {
             Ok(skip) => (skip, u64::try_from(self.limit).unwrap_or(u64::MAX)),
             Err(_) => (0, 0),
         };
-        Ok(Slice { skip, take, ..slice })
+        Ok(MemberRange { skip, take, ..slice })
     }
 }

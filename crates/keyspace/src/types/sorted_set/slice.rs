@@ -7,7 +7,7 @@ use quorate_engine::EngineError;
 use super::order::{self, Direction, END, START, STRETCH_MAX, ScoreIndex};
 use super::score;
 use crate::layout::space::damaged;
-use crate::types::dictionary::{Dictionary, Form};
+use crate::types::dictionary::{CollectionView, Storage};
 use crate::types::packed;
 
 /// The number of members at which counting stops, because that is enough to know that a slice is
@@ -22,7 +22,7 @@ pub(super) type Member = (Vec<u8>, f64);
 
 /// A range of consecutive members, and the direction in which they are visited.
 #[derive(Debug)]
-pub(super) struct Slice {
+pub(super) struct MemberRange {
     /// The two index positions that enclose the members.
     pub(super) between: [Vec<u8>; 2],
     /// The direction in which the members are visited.
@@ -33,7 +33,7 @@ pub(super) struct Slice {
     pub(super) take: u64,
 }
 
-impl Slice {
+impl MemberRange {
     /// Up to `take` members from one end, without the first `skip`.
     pub(super) fn from_end(direction: Direction, skip: u64, take: u64) -> Self {
         Self { between: [START.to_vec(), END.to_vec()], direction, skip, take }
@@ -42,7 +42,7 @@ impl Slice {
     /// Calls `receive` for each member with its score.
     pub(super) fn visit(
         &self,
-        set: &Dictionary<'_>,
+        set: &CollectionView<'_>,
         receive: &mut dyn FnMut(&[u8], f64),
     ) -> Result<(), EngineError> {
         self.visit_until(set, &mut |member, score| {
@@ -54,15 +54,15 @@ impl Slice {
     /// Like `visit`, but stops when `receive` returns `Break`.
     pub(super) fn visit_until(
         &self,
-        set: &Dictionary<'_>,
+        set: &CollectionView<'_>,
         receive: &mut dyn FnMut(&[u8], f64) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
         if self.take == 0 {
             return Ok(());
         }
         match &set.form {
-            Form::Packed { bytes, count } => self.visit_small(bytes, *count, receive),
-            Form::Spread(spread) => {
+            Storage::Packed { bytes, count } => self.visit_small(bytes, *count, receive),
+            Storage::Spread(spread) => {
                 self.visit_order(&ScoreIndex { reader: set.reader(), set: spread }, receive)
             }
         }
@@ -152,8 +152,8 @@ impl Slice {
 
     /// Estimates the number of members in the slice. The result is exact only to the nearest
     /// fences, and counting stops at [`MUCH`].
-    pub(super) fn reach(&self, set: &Dictionary<'_>) -> Result<u64, EngineError> {
-        let Form::Spread(spread) = &set.form else { return Ok(0) };
+    pub(super) fn reach(&self, set: &CollectionView<'_>) -> Result<u64, EngineError> {
+        let Storage::Spread(spread) = &set.form else { return Ok(0) };
         let [from, to] = &self.between;
         let inside = if from.as_slice() == START && to.as_slice() == END {
             spread.count
@@ -165,7 +165,7 @@ impl Slice {
     }
 
     /// Owned copies of the members, with their scores.
-    pub(super) fn members(&self, set: &Dictionary<'_>) -> Result<Vec<Member>, EngineError> {
+    pub(super) fn members(&self, set: &CollectionView<'_>) -> Result<Vec<Member>, EngineError> {
         let mut members = Vec::new();
         self.visit(set, &mut |member, score| members.push((member.to_vec(), score)))?;
         Ok(members)
@@ -201,11 +201,13 @@ fn is_before(member: &[u8], score: f64, place: &[u8]) -> bool {
 }
 
 /// Returns the number of members between two index positions.
-pub(super) fn count(set: &Dictionary<'_>, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
+pub(super) fn count(set: &CollectionView<'_>, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
     match &set.form {
-        Form::Packed { bytes, count } => {
+        Storage::Packed { bytes, count } => {
             Ok(ranks_in_small(bytes, *count, [from, to])?.len() as u64)
         }
-        Form::Spread(spread) => ScoreIndex { reader: set.reader(), set: spread }.count([from, to]),
+        Storage::Spread(spread) => {
+            ScoreIndex { reader: set.reader(), set: spread }.count([from, to])
+        }
     }
 }

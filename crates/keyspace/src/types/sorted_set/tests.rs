@@ -10,7 +10,7 @@ use quorate_engine::{EngineError, FoundValue, Reader};
 
 use super::order::{self, ScoreIndex};
 use crate::testing::{TestKeyspace, TestRng, audit, play, show};
-use crate::types::dictionary::LargeMeta;
+use crate::types::dictionary::CollectionMeta;
 
 const NO_FLOAT: &str = "(Err) value is not a valid float";
 const NO_RANGE: &str = "(Err) min or max is not a float";
@@ -495,7 +495,7 @@ fn a_large_sorted_set_is_scanned_completely() {
 /// The highest level of the fences of `z`.
 fn top_level(play: &TestKeyspace) -> u8 {
     let record = play.keyspace.record_in_memory(0, b"z").unwrap();
-    LargeMeta::decode(record.payload()).unwrap().top_level
+    CollectionMeta::decode(record.payload()).unwrap().top_level
 }
 
 #[test]
@@ -585,7 +585,7 @@ fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
     // This member is the second of its stretch, so that almost only fences are read.
     let records_of_a_rank = |play: &mut TestKeyspace| {
         let record = play.keyspace.record_in_memory(0, b"z").unwrap();
-        let set = &LargeMeta::decode(record.payload()).unwrap();
+        let set = &CollectionMeta::decode(record.payload()).unwrap();
         let reader = &VisitCounter { reader: play.keyspace.engine(), records: Cell::new(0) };
         ScoreIndex { reader, set }.rank(&order::place(27649.0, b"member:27649")).unwrap();
         reader.records.get()

@@ -4,16 +4,16 @@ use quorate_api::{Args, Reply, stream_fields};
 
 use super::editing::StreamEditor;
 use super::id::{DefaultSeq, StreamId};
-use super::trim::Trim;
+use super::trim::TrimOptions;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
-use crate::store::event::Event;
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
+use crate::store::event::KeyspaceEvent;
 
 /// Emits the keyspace event `name` for the stream at `key`.
 #[inline]
 pub(super) fn notify(on: &mut WriteContext<'_>, key: &[u8], name: &'static str) {
-    on.store.notify(on.db, key, Event::stream(name));
+    on.store.notify(on.db, key, KeyspaceEvent::stream(name));
 }
 
 /// The ID that XADD must assign to the new entry.
@@ -54,7 +54,7 @@ impl RequestedId {
 
 /// True if this XADD is valid, chooses its ID itself, and does not trim its own entry.
 pub(crate) fn adds_one(args: Args<'_>) -> bool {
-    let (mut trim, mut at) = (Trim::default(), 2);
+    let (mut trim, mut at) = (TrimOptions::default(), 2);
     while args.get(at).is_some_and(|word| word != b"*") {
         let Ok(Some(behind)) = trim.take_option(args, at) else { return false };
         at = behind;
@@ -65,8 +65,8 @@ pub(crate) fn adds_one(args: Args<'_>) -> bool {
 
 /// XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field
 /// value ...].
-pub(super) fn xadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let (mut trim, mut creates, mut at) = (Trim::in_format(on.store.format()), true, 2);
+pub(super) fn xadd(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
+    let (mut trim, mut creates, mut at) = (TrimOptions::in_format(on.store.format()), true, 2);
     let wanted = loop {
         if args.at(at) != b"*"
             && let Some(behind) = trim.take_option(args, at)?
@@ -115,8 +115,8 @@ pub(super) fn xadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count].
-pub(super) fn xtrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let (mut trim, mut at) = (Trim::in_format(on.store.format()), 2);
+pub(super) fn xtrim(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
+    let (mut trim, mut at) = (TrimOptions::in_format(on.store.format()), 2);
     while at < args.len() {
         at = trim.take_option(args, at)?.ok_or_else(Reply::syntax)?;
     }
@@ -131,7 +131,7 @@ pub(super) fn xtrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XDEL key id [id ...].
-pub(super) fn xdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xdel(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut stream = StreamEditor::open(on, args.at(1))?;
     if !stream.exists() {
         return Ok(Reply::Int(0));
@@ -150,7 +150,7 @@ pub(super) fn xdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id].
-pub(super) fn xsetid(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xsetid(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let id = StreamId::parse_strict(args.at(2), DefaultSeq::First)?;
     let (mut added, mut deleted) = (None, StreamId::MIN);
     let mut rest = args.iter_from(3);

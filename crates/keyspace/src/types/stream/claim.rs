@@ -11,7 +11,7 @@ use super::id::{DefaultSeq, Range, StreamId};
 use super::sharing::GroupEditor;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 
 /// How many pending entries XAUTOCLAIM checks for each one that it may claim.
 const ATTEMPTS: usize = 10;
@@ -87,7 +87,7 @@ impl ClaimOptions {
 
 /// XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds]
 /// [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid].
-pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let stream = StreamEditor::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));
@@ -148,7 +148,7 @@ pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID].
-pub(super) fn xautoclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xautoclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut claim = ClaimOptions {
         idle_ms: ClaimOptions::idle_ms(args.at(4), "XAUTOCLAIM")?,
         delivered_ms: on.now().wall_ms(),

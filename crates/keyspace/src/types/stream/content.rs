@@ -19,11 +19,11 @@ use super::editing::StreamEditor;
 use super::group::PendingEntry;
 use super::id::{Range, StreamId};
 use super::sharing::{self, GroupEditor};
-use super::view::{Order, StreamMetadata, View};
+use super::view::{Order, StreamMetadata, StreamView};
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
-use crate::layout::copies::CopyArena;
+use crate::layout::copies::ReplyArena;
 
 const UNKNOWN: u64 = u64::MAX;
 
@@ -82,7 +82,7 @@ impl<'a> DumpItem<'a> {
 }
 
 /// The words of a stream, after its type.
-pub(crate) fn content(stream: &View<'_>, copies: &CopyArena) -> Result<Reply, EngineError> {
+pub(crate) fn content(stream: &StreamView<'_>, copies: &ReplyArena) -> Result<Reply, EngineError> {
     let StreamMetadata { last, deleted, added, .. } = stream.figures;
     let first = [&last.to_bytes()[..], &deleted.to_bytes(), &added.to_be_bytes()].concat();
     let mut words = vec![Reply::Simple("stream".into()), Reply::Bulk(first.into())];

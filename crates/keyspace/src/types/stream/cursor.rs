@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 
 use quorate_api::stream_fields;
 use quorate_engine::EngineError;
-use quorate_rdb::{self as rdb, GroupPart, Piece, PieceSize};
+use quorate_rdb::{self as rdb, GroupPart, PieceSize, ValuePiece};
 
 use super::group::{Consumer, Group};
 use super::id::{Range, StreamId};
-use super::view::{Order, StreamMetadata, View};
+use super::view::{Order, StreamMetadata, StreamView};
 use crate::layout::space::damaged;
 
 /// The progress of reading a stream. It holds the names of the stream's groups, and of one group's
@@ -53,27 +53,34 @@ fn after<T>(found: &[(StreamId, T)]) -> Option<StreamId> {
 
 impl Cursor {
     /// The next piece, while there are entries or counters.
-    pub(crate) fn next_piece(&mut self, stream: &View<'_>) -> Result<Option<Piece>, EngineError> {
+    pub(crate) fn next_piece(
+        &mut self,
+        stream: &StreamView<'_>,
+    ) -> Result<Option<ValuePiece>, EngineError> {
         if let Stage::Entries(first) = self.next {
             let entries = entries(stream, first)?;
             let last = entries.last().map(|it| StreamId { ms: it.id.ms, seq: it.id.seq });
             let next = last.filter(|last| *last < stream.figures.last).and_then(StreamId::next);
             self.next = next.map_or(Stage::Counters, Stage::Entries);
             if !entries.is_empty() {
-                return Ok(Some(Piece::Entries(entries)));
+                return Ok(Some(ValuePiece::Entries(entries)));
             }
         }
         let Stage::Counters = self.next else { return Ok(None) };
         self.groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?.into_iter();
         self.next = Stage::Group;
         let StreamMetadata { last, deleted, added, .. } = stream.figures;
-        Ok(Some(Piece::Counters(rdb::StreamMeta { last: id(last), deleted: id(deleted), added })))
+        Ok(Some(ValuePiece::Counters(rdb::StreamMeta {
+            last: id(last),
+            deleted: id(deleted),
+            added,
+        })))
     }
 
     /// After the last piece: the next part of a group.
     pub(crate) fn next_group_part(
         &mut self,
-        stream: &View<'_>,
+        stream: &StreamView<'_>,
     ) -> Result<Option<GroupPart>, EngineError> {
         let Some(groups) = stream.groups() else { return Ok(None) };
         let count = PieceSize::ELEMENTS_MAX;
@@ -104,7 +111,7 @@ impl Cursor {
         })
     }
 
-    fn begin_group(&mut self, stream: &View<'_>) -> Option<GroupPart> {
+    fn begin_group(&mut self, stream: &StreamView<'_>) -> Option<GroupPart> {
         let (name, Group { number, last, read, pending, .. }) = self.groups.next()?;
         (self.group, self.next) = (number, Stage::Pending(StreamId::MIN));
         // XSETID and ENTRIESREAD can make `read` exceed the number of entries ever added, and Redis
@@ -122,7 +129,7 @@ impl Cursor {
     }
 }
 
-fn entries(stream: &View<'_>, first: StreamId) -> Result<Vec<rdb::Entry>, EngineError> {
+fn entries(stream: &StreamView<'_>, first: StreamId) -> Result<Vec<rdb::Entry>, EngineError> {
     let (mut entries, mut fill) = (Vec::new(), PieceSize::default());
     stream.visit(Range::from(first), Order::Forwards, &mut |at, value| {
         let fields = stream_fields::read(value, |at| value.get(at).unwrap_or_default().to_vec());

@@ -11,12 +11,12 @@ use super::entry::ReplyBudget;
 use super::group::PendingEntry;
 use super::id::{DefaultSeq, Range, StreamId};
 use super::lag::LagRules;
-use super::request::Request;
+use super::request::XreadArgs;
 use super::sharing::GroupEditor;
 use super::view::Order;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 
 /// From this cluster format on, STREAM.RETURN never sets the highest sequence number by itself.
 const RETURN_FORMAT: u64 = 7;
@@ -46,9 +46,9 @@ pub(super) fn group_of<'a>(
 
 /// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK]
 /// STREAMS key [key ...] id [id ...].
-pub(super) fn xreadgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xreadgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let is_new = on.store.format() >= OPTIONS_FORMAT;
-    let request = Request::parse(args, on.name, true, is_new)?;
+    let request = XreadArgs::parse(args, on.name, true, is_new)?;
     let (group, consumer) = request.group.unwrap_or_default();
     // Check all keys and IDs first, so that nothing is delivered if any of them is in error.
     let mut first = None;
@@ -113,7 +113,7 @@ fn claim_and_deliver(
     stream: &StreamEditor<'_>,
     sharing: &mut GroupEditor<'_>,
     consumer: u32,
-    request: &Request<'_>,
+    request: &XreadArgs<'_>,
     returned: &mut ReplyBudget,
 ) -> Result<Vec<Reply>, EngineError> {
     let with = |mut entry: Reply, numbers: [u64; 2]| {
@@ -151,7 +151,7 @@ fn deliver(
     stream: &StreamEditor<'_>,
     sharing: &mut GroupEditor<'_>,
     consumer: u32,
-    request: &Request<'_>,
+    request: &XreadArgs<'_>,
     returned: &mut ReplyBudget,
 ) -> Result<Vec<Reply>, EngineError> {
     if returned.is_enough(on) {
@@ -216,7 +216,7 @@ fn deliver_again(
 /// STREAM.RETURN key first last count group consumer ACK | NOACK: undoes a read of new entries that
 /// no client received. Does nothing if that could deliver an entry twice: if the group has read
 /// later entries, or if one of the entries was claimed, read again or acknowledged.
-pub(super) fn return_entries(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn return_entries(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let range = Range::parse(args.at(2), args.at(3))?;
     let entries = number::parse_or_error(args.at(4))?.unsigned_abs();
     let mut stream = StreamEditor::open(on, args.at(1))?;
@@ -258,7 +258,7 @@ fn position_before(
 }
 
 /// XACK key group id [id ...].
-pub(super) fn xack(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xack(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let stream = StreamEditor::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else { return Ok(Reply::Int(0)) };
     let ids = args.iter_from(3).map(|id| StreamId::parse_strict(id, DefaultSeq::First));

@@ -8,11 +8,11 @@ use quorate_engine::EngineError;
 
 use super::group::Groups;
 use super::id::{Range, StreamId};
-use super::view::{self, FIGURES_BYTES, Order, StreamMetadata, View, decode};
+use super::view::{self, FIGURES_BYTES, Order, StreamMetadata, StreamView, decode};
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
-use crate::layout::record::{Head, RecordSummary};
+use crate::layout::record::{RecordHeader, RecordSummary};
 use crate::layout::space::damaged;
 use crate::store::KeyLocation;
 use crate::types::packed;
@@ -20,13 +20,13 @@ use crate::types::packed;
 pub(crate) struct StreamEditor<'k> {
     place: KeyLocation<'k>,
     old: Option<RecordSummary>,
-    head: Head,
+    head: RecordHeader,
     pub(super) figures: StreamMetadata,
-    form: Form,
+    form: Storage,
     changed: bool,
 }
 
-enum Form {
+enum Storage {
     Packed(Vec<u8>),
     Spread(u64),
 }
@@ -39,21 +39,21 @@ impl<'k> StreamEditor<'k> {
         let mut bytes = on.store.take_elements();
         let found = on.find_collection(&place, Kind::Stream, |record| {
             Ok(match decode(record)? {
-                (figures, view::Form::Packed(entries)) => {
+                (figures, view::Storage::Packed(entries)) => {
                     bytes.extend_from_slice(entries);
                     (figures, None)
                 }
-                (figures, view::Form::Spread(object)) => (figures, Some(object)),
+                (figures, view::Storage::Spread(object)) => (figures, Some(object)),
             })
         })?;
         let Some((old, head, (figures, object))) = found else {
-            return Ok(Self { form: Form::Packed(bytes), ..Self::new(on, place, None) });
+            return Ok(Self { form: Storage::Packed(bytes), ..Self::new(on, place, None) });
         };
         let form = if let Some(object) = object {
             on.store.keep_elements(bytes);
-            Form::Spread(object)
+            Storage::Spread(object)
         } else {
-            Form::Packed(bytes)
+            Storage::Packed(bytes)
         };
         Ok(Self { place, old: Some(old), head, figures, form, changed: false })
     }
@@ -64,8 +64,8 @@ impl<'k> StreamEditor<'k> {
         place: KeyLocation<'k>,
         old: Option<RecordSummary>,
     ) -> Self {
-        let head = Head::new(Kind::Stream, on.revision);
-        let (figures, form) = (StreamMetadata::default(), Form::Packed(Vec::new()));
+        let head = RecordHeader::new(Kind::Stream, on.revision);
+        let (figures, form) = (StreamMetadata::default(), Storage::Packed(Vec::new()));
         Self { place, old, head, figures, form, changed: false }
     }
 
@@ -82,8 +82,8 @@ impl<'k> StreamEditor<'k> {
     /// records.
     pub(super) fn object(&self) -> Option<u64> {
         match &self.form {
-            Form::Packed(_) => None,
-            Form::Spread(object) => Some(*object),
+            Storage::Packed(_) => None,
+            Storage::Spread(object) => Some(*object),
         }
     }
 
@@ -100,12 +100,12 @@ impl<'k> StreamEditor<'k> {
     }
 
     /// Returns a read-only view of the stream.
-    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> View<'a> {
+    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> StreamView<'a> {
         let form = match &self.form {
-            Form::Packed(entries) => view::Form::Packed(entries),
-            Form::Spread(object) => view::Form::Spread(*object),
+            Storage::Packed(entries) => view::Storage::Packed(entries),
+            Storage::Spread(object) => view::Storage::Spread(*object),
         };
-        View { reader: on.store.engine(), figures: self.figures, form }
+        StreamView { reader: on.store.engine(), figures: self.figures, form }
     }
 
     /// Adds an entry at the end.
@@ -122,7 +122,7 @@ impl<'k> StreamEditor<'k> {
             packed::is_small(count.saturating_add(1), bytes)
         };
         match &mut self.form {
-            Form::Packed(entries) if fits(entries) => packed::put(entries, &name, fields),
+            Storage::Packed(entries) if fits(entries) => packed::put(entries, &name, fields),
             _ => {
                 let object = self.make_spread(on)?;
                 on.store.put_copy(view::key(object, id).as_slice(), fields)?;
@@ -157,12 +157,12 @@ impl<'k> StreamEditor<'k> {
         id: StreamId,
     ) -> Result<bool, EngineError> {
         match &mut self.form {
-            Form::Packed(entries) => {
+            Storage::Packed(entries) => {
                 let Some(entry) = packed::find(entries, &id.to_bytes()) else { return Ok(false) };
                 let range = entry.range();
                 entries.drain(range);
             }
-            Form::Spread(object) => {
+            Storage::Spread(object) => {
                 let key = view::key(*object, id);
                 if on.store.engine().get(key.as_slice())?.is_none() {
                     return Ok(false);
@@ -188,7 +188,7 @@ impl<'k> StreamEditor<'k> {
         }
         if count >= self.figures.count && self.is_replaceable(on)? {
             // All entries are removed at once, and housekeeping removes their records later.
-            self.form = Form::Packed(Vec::new());
+            self.form = Storage::Packed(Vec::new());
             *self.change() = StreamMetadata { count: 0, first: StreamId::MIN, ..self.figures };
             return Ok(());
         }
@@ -200,11 +200,11 @@ impl<'k> StreamEditor<'k> {
         })?;
         let Some(last) = removed.last().copied() else { return Ok(()) };
         match &mut self.form {
-            Form::Packed(entries) => {
+            Storage::Packed(entries) => {
                 let end = packed::find(entries, &last.to_bytes()).map_or(0, |it| it.range().end);
                 entries.drain(..end);
             }
-            Form::Spread(object) => {
+            Storage::Spread(object) => {
                 for id in &removed {
                     on.store.delete(view::key(*object, *id).as_slice())?;
                 }
@@ -241,8 +241,8 @@ impl<'k> StreamEditor<'k> {
     /// object ID.
     pub(super) fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<u64, EngineError> {
         let entries = match &self.form {
-            Form::Packed(entries) => entries,
-            Form::Spread(object) => return Ok(*object),
+            Storage::Packed(entries) => entries,
+            Storage::Spread(object) => return Ok(*object),
         };
         // One command never creates two large collections, so its revision is a unique id for this
         // one.
@@ -252,7 +252,7 @@ impl<'k> StreamEditor<'k> {
             let id = id.ok_or_else(|| damaged("entry of a stream"))?;
             on.store.put_copy(view::key(object, id).as_slice(), entry.value)?;
         }
-        self.form = Form::Spread(object);
+        self.form = Storage::Spread(object);
         self.changed = true;
         Ok(object)
     }
@@ -263,7 +263,7 @@ impl<'k> StreamEditor<'k> {
             return Ok(());
         }
         let Self { place, old, head, figures, form, .. } = self;
-        let head = Head { revision: on.revision, ..head };
+        let head = RecordHeader { revision: on.revision, ..head };
         let StreamMetadata { count, first, last, deleted, added } = figures;
         let put_figures = |out: &mut Vec<u8>| {
             out.extend_from_slice(&last.to_bytes());
@@ -271,11 +271,11 @@ impl<'k> StreamEditor<'k> {
             out.extend_from_slice(&added.to_be_bytes());
         };
         match form {
-            Form::Packed(entries) => {
+            Storage::Packed(entries) => {
                 on.store.write_small(
                     &place,
                     old.as_ref(),
-                    Head { is_spread: false, ..head },
+                    RecordHeader { is_spread: false, ..head },
                     |out| {
                         put_figures(out);
                         out.extend_from_slice(&entries);
@@ -284,10 +284,10 @@ impl<'k> StreamEditor<'k> {
                 on.store.keep_elements(entries);
                 Ok(())
             }
-            Form::Spread(object) => on.store.write_small(
+            Storage::Spread(object) => on.store.write_small(
                 &place,
                 old.as_ref(),
-                Head { is_spread: true, ..head },
+                RecordHeader { is_spread: true, ..head },
                 |out| {
                     out.extend_from_slice(&object.to_be_bytes());
                     out.extend_from_slice(&count.to_be_bytes());

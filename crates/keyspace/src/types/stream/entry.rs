@@ -4,16 +4,16 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use quorate_api::encoded::Shape;
+use quorate_api::encoded::ReplyShape;
 use quorate_api::{Reply, stream_fields};
 use quorate_engine::{EngineError, FoundValue};
 
 use super::id::{Range, StreamId};
-use super::view::{Order, View};
+use super::view::{Order, StreamView};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::layout::copies::{CopyArena, ELEMENT_BYTES};
-use crate::layout::list_reply::ListReply;
+use crate::layout::copies::{ELEMENT_BYTES, ReplyArena};
+use crate::layout::list_reply::ListReplyBuilder;
 use crate::layout::space::damaged;
 
 /// Replying with this many fields and values takes about as long as reading a record. Fewer are not
@@ -33,7 +33,7 @@ pub(super) struct Entry {
 
 impl Entry {
     /// Returns the entry's reply, and the number of its fields and values.
-    fn reply(&self, copies: &CopyArena) -> Result<(Reply, usize), EngineError> {
+    fn reply(&self, copies: &ReplyArena) -> Result<(Reply, usize), EngineError> {
         let fields = stream_fields::read(&self.fields, |at| Reply::Bulk(self.fields.slice(at)));
         let fields = fields.ok_or_else(|| damaged("entry of a stream"))?;
         let count = fields.len();
@@ -59,11 +59,11 @@ fn charge_fields(on: &ReadContext<'_>, count: usize) -> Result<(), EngineError> 
 /// Builds the reply of a read from up to `count` entries of `stream` in `range`.
 pub(super) fn replies<'a>(
     on: &ReadContext<'a>,
-    stream: &View<'_>,
+    stream: &StreamView<'_>,
     (range, order): (Range, Order),
     count: usize,
-) -> Result<ListReply<'a>, EngineError> {
-    let (mut list, mut left, mut added) = (on.list_reply(Shape::Array), count, Ok(()));
+) -> Result<ListReplyBuilder<'a>, EngineError> {
+    let (mut list, mut left, mut added) = (on.list_reply(ReplyShape::Array), count, Ok(()));
     if count > 0 {
         stream.visit(range, order, &mut |id, fields| {
             (left, added) = (left - 1, add(on, &mut list, id, fields));
@@ -79,7 +79,7 @@ pub(super) fn replies<'a>(
 
 fn add(
     on: &ReadContext<'_>,
-    list: &mut ListReply<'_>,
+    list: &mut ListReplyBuilder<'_>,
     id: StreamId,
     fields: &FoundValue<'_>,
 ) -> Result<(), EngineError> {
@@ -137,7 +137,7 @@ mod tests {
         let fields: [&[u8]; 4] = [b"", &[7; 127], &[8; 128], &[9; 20_000]];
         let id = Reply::bulk(b"18446744073709551615-18446744073709551615");
         let expected = Reply::Array(vec![id, Reply::Array(fields.map(Reply::bulk).into())]);
-        assert_eq!(entry(&fields).reply(&CopyArena::default()).unwrap(), (expected, 4));
+        assert_eq!(entry(&fields).reply(&ReplyArena::default()).unwrap(), (expected, 4));
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
         for len in [6, 100] {
             let mut entry = entry(&[b"name", &[1; 200]]);
             entry.fields.truncate(len);
-            assert!(matches!(entry.reply(&CopyArena::default()), Err(EngineError::Damage(_))));
+            assert!(matches!(entry.reply(&ReplyArena::default()), Err(EngineError::Damage(_))));
         }
     }
 }

@@ -3,10 +3,10 @@
 
 use quorate_api::Reply;
 
-use crate::context::number::{self, Decimal};
+use crate::context::number::{self, IntegerText};
 use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
-use crate::layout::copies::CopyArena;
+use crate::layout::copies::ReplyArena;
 
 /// The maximum length of an ID's text, as in Redis.
 const TEXT_BYTES_MAX: usize = 127;
@@ -84,7 +84,7 @@ impl StreamId {
     #[inline]
     pub(super) fn with_text<T>(self, take: impl FnOnce(&[u8]) -> T) -> T {
         let (mut text, mut len) = ([b'-'; 2 * 20 + 1], 0);
-        for number in [self.ms, self.seq].map(Decimal::unsigned) {
+        for number in [self.ms, self.seq].map(IntegerText::unsigned) {
             let digits = number.as_bytes();
             text.split_at_mut(len).1.split_at_mut(digits.len()).0.copy_from_slice(digits);
             len += digits.len() + 1;
@@ -93,7 +93,7 @@ impl StreamId {
     }
 
     /// As [`StreamId::reply`], without an allocation of its own.
-    pub(super) fn reply_in(self, copies: &CopyArena) -> Reply {
+    pub(super) fn reply_in(self, copies: &ReplyArena) -> Reply {
         Reply::Bulk(self.with_text(|text| copies.copy(text)))
     }
 

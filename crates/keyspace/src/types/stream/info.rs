@@ -13,10 +13,10 @@ use super::group::{Consumer, Group, Groups, PendingEntry};
 use super::id::{Range, StreamId};
 use super::lag::{COUNTING_FORMAT, LagRules};
 use super::manage::{help, unknown};
-use super::view::{Order, View};
+use super::view::{Order, StreamView};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 
 const HELP: [&str; 8] = [
     "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -53,7 +53,7 @@ fn counting(on: &ReadContext<'_>) -> Result<LagRules, EngineError> {
 }
 
 /// XINFO CONSUMERS key group | GROUPS key | HELP | STREAM key [FULL [COUNT count]].
-pub(super) fn xinfo(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xinfo(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let name = args.at(1).to_ascii_uppercase();
     let arity = match name.as_slice() {
         b"CONSUMERS" => 4,
@@ -74,7 +74,7 @@ pub(super) fn xinfo(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find_kind(args.at(2), Kind::Stream)? else {
         return Ok(Reply::err("no such key"));
     };
-    let stream = View::of(on.reader, &record)?;
+    let stream = StreamView::of(on.reader, &record)?;
     match name.as_slice() {
         b"CONSUMERS" => consumers(on, &stream, args),
         b"GROUPS" => {
@@ -116,7 +116,7 @@ fn full_count(args: Args<'_>) -> Result<Option<usize>, EarlyExit> {
     }
 }
 
-fn consumers(on: &ReadContext<'_>, stream: &View<'_>, args: Args<'_>) -> Outcome {
+fn consumers(on: &ReadContext<'_>, stream: &StreamView<'_>, args: Args<'_>) -> CommandResult {
     let group = match stream.groups() {
         Some(groups) => groups.find(args.at(3))?.map(|group| (groups, group)),
         None => None,
@@ -138,7 +138,7 @@ fn consumers(on: &ReadContext<'_>, stream: &View<'_>, args: Args<'_>) -> Outcome
 }
 
 /// The fields that every XINFO STREAM reply contains.
-fn figures(stream: &View<'_>) -> [(&'static str, Reply); 7] {
+fn figures(stream: &StreamView<'_>) -> [(&'static str, Reply); 7] {
     let figures = &stream.figures;
     let nodes = figures.count.div_ceil(NODE);
     [
@@ -152,12 +152,12 @@ fn figures(stream: &View<'_>) -> [(&'static str, Reply); 7] {
     ]
 }
 
-fn with<const N: usize>(stream: &View<'_>, more: [(&'static str, Reply); N]) -> Reply {
+fn with<const N: usize>(stream: &StreamView<'_>, more: [(&'static str, Reply); N]) -> Reply {
     let fields = figures(stream).into_iter().chain(more);
     Reply::Map(fields.map(|(name, value)| (Reply::bulk(name.as_bytes()), value)).collect())
 }
 
-fn short(on: &ReadContext<'_>, stream: &View<'_>) -> Outcome {
+fn short(on: &ReadContext<'_>, stream: &StreamView<'_>) -> CommandResult {
     let edge = |order| -> Result<Reply, EngineError> {
         let entry = stream.entries(Range::ALL, order, 1, on.copies)?.pop();
         entry.map_or(Ok(Reply::Nil), |entry| entry.read(on))
@@ -173,7 +173,7 @@ fn short(on: &ReadContext<'_>, stream: &View<'_>) -> Outcome {
     ))
 }
 
-fn full(on: &ReadContext<'_>, stream: &View<'_>, most: usize) -> Outcome {
+fn full(on: &ReadContext<'_>, stream: &StreamView<'_>, most: usize) -> CommandResult {
     let counting = counting(on)?;
     let entries = replies(on, stream, (Range::ALL, Order::Forwards), most)?.finish();
     let mut told = Vec::new();
@@ -186,7 +186,7 @@ fn full(on: &ReadContext<'_>, stream: &View<'_>, most: usize) -> Outcome {
 }
 
 fn full_group(
-    stream: &View<'_>,
+    stream: &StreamView<'_>,
     groups: Groups<'_>,
     name: Vec<u8>,
     group: &Group,

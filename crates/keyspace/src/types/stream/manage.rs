@@ -11,7 +11,7 @@ use super::lag::LagRules;
 use super::sharing::{self, GroupEditor};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 use crate::store::changes::KeyChange;
 
 const HELP: [&str; 16] = [
@@ -97,7 +97,7 @@ impl Options {
 }
 
 /// XGROUP CREATE | CREATECONSUMER | DELCONSUMER | DESTROY | HELP | SETID.
-pub(super) fn xgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let is = |row: &&(&str, Subcommand, i32)| args.at(1).eq_ignore_ascii_case(row.0.as_bytes());
     let Some((name, subcommand, arity)) = SUBCOMMANDS.iter().find(is) else {
         let name = String::from_utf8_lossy(args.at(1));
@@ -144,7 +144,7 @@ fn create(
     id: &[u8],
     options: &Options,
     is_there: bool,
-) -> Outcome {
+) -> CommandResult {
     let last = match id {
         b"$" => stream.figures.last,
         id => StreamId::parse_strict(id, DefaultSeq::First)?,
@@ -167,7 +167,7 @@ fn destroy(
     on: &mut WriteContext<'_>,
     mut stream: StreamEditor<'_>,
     sharing: GroupEditor<'_>,
-) -> Outcome {
+) -> CommandResult {
     sharing.destroy(on)?;
     // Rewriting the key's record wakes the clients that are blocked on this group.
     stream.change();
@@ -183,7 +183,7 @@ fn set_id(
     mut sharing: GroupEditor<'_>,
     id: &[u8],
     options: &Options,
-) -> Outcome {
+) -> CommandResult {
     sharing.group.last = match id {
         b"$" => stream.figures.last,
         id => StreamId::parse(id, DefaultSeq::First)?,
@@ -198,7 +198,7 @@ fn create_consumer(
     on: &mut WriteContext<'_>,
     mut sharing: GroupEditor<'_>,
     name: &[u8],
-) -> Outcome {
+) -> CommandResult {
     if sharing.find(on, name)?.is_some() {
         return Ok(Reply::Int(0));
     }
@@ -212,7 +212,7 @@ fn delete_consumer(
     key: &[u8],
     mut sharing: GroupEditor<'_>,
     name: &[u8],
-) -> Outcome {
+) -> CommandResult {
     let Some(consumer) = sharing.find(on, name)?.cloned() else { return Ok(Reply::Int(0)) };
     let (group, number) = (sharing.group.number, consumer.number);
     let all = sharing.groups(on).pending_of(group, number, Range::ALL, usize::MAX, |_| true)?;

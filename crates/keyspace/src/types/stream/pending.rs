@@ -9,20 +9,20 @@ use super::deliver::no_key_or_group;
 use super::group::{Group, Groups};
 use super::id::Range;
 use super::release::NOBODY;
-use super::view::View;
+use super::view::StreamView;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 
 /// `[IDLE min-idle-time] start end count [consumer]`.
-struct Request<'a> {
+struct XpendingArgs<'a> {
     idle_ms: u64,
     range: Range,
     count: usize,
     consumer: Option<&'a [u8]>,
 }
 
-impl<'a> Request<'a> {
+impl<'a> XpendingArgs<'a> {
     fn parse(args: Args<'a>) -> Result<Option<Self>, crate::context::stop::EarlyExit> {
         if args.len() == 3 {
             return Ok(None);
@@ -45,10 +45,10 @@ impl<'a> Request<'a> {
 }
 
 /// XPENDING key group [[IDLE min-idle-time] start end count [consumer]].
-pub(super) fn xpending(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let request = Request::parse(args)?;
+pub(super) fn xpending(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
+    let request = XpendingArgs::parse(args)?;
     let record = on.find_kind(args.at(1), Kind::Stream)?;
-    let stream = record.as_ref().map(|record| View::of(on.reader, record)).transpose()?;
+    let stream = record.as_ref().map(|record| StreamView::of(on.reader, record)).transpose()?;
     let groups = stream.and_then(|stream| stream.groups());
     let found = match groups {
         Some(groups) => groups.find(args.at(2))?.map(|group| (groups, group)),
@@ -63,7 +63,7 @@ pub(super) fn xpending(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     }
 }
 
-fn summary(groups: Groups<'_>, group: &Group) -> Outcome {
+fn summary(groups: Groups<'_>, group: &Group) -> CommandResult {
     let first = groups.pending_in(group.number, Range::ALL, 1, |_| true)?.pop();
     let (Some((first, _)), Some(last)) = (first, groups.last_pending(group.number)?) else {
         return Ok(Reply::Array(vec![Reply::Int(0), Reply::Nil, Reply::Nil, Reply::NilArray]));
@@ -81,9 +81,9 @@ fn listed(
     on: &ReadContext<'_>,
     groups: Groups<'_>,
     group: &Group,
-    request: &Request<'_>,
-) -> Outcome {
-    let &Request { idle_ms, range, count: most, consumer } = request;
+    request: &XpendingArgs<'_>,
+) -> CommandResult {
+    let &XpendingArgs { idle_ms, range, count: most, consumer } = request;
     // The memory per listed entry: the pending entry itself, and five replies.
     const LISTED_BYTES: usize = 320;
     let listed = most.min(usize::try_from(group.pending).unwrap_or(usize::MAX));

@@ -7,9 +7,9 @@ use quorate_api::{Args, CommandId as Id};
 use quorate_engine::EngineError;
 
 use super::id::Range;
-use super::request::Request;
-use super::trim::Trim;
-use super::view::{Order, View};
+use super::request::XreadArgs;
+use super::trim::TrimOptions;
+use super::view::{Order, StreamView};
 
 /// How many entries XAUTOCLAIM checks for each one that it may return.
 const ATTEMPTS: u64 = 10;
@@ -17,9 +17,9 @@ const ATTEMPTS: u64 = 10;
 /// Returns the maximum number of entries that a write reads, if its arguments limit that number.
 pub(crate) fn entries_asked(id: Id, args: Args<'_>) -> Option<u64> {
     match id {
-        Id::Xadd | Id::Xtrim => Trim::of(args).ok().map(|trim| trim.reach()),
+        Id::Xadd | Id::Xtrim => TrimOptions::of(args).ok().map(|trim| trim.reach()),
         Id::Xreadgroup => {
-            let request = Request::parse(args, "XREADGROUP", true, true).ok()?;
+            let request = XreadArgs::parse(args, "XREADGROUP", true, true).ok()?;
             let asked = (request.count as u64).saturating_mul(request.keys().count() as u64);
             request.claim_ms.is_none().then_some(asked)
         }
@@ -40,7 +40,7 @@ fn claimed(args: Args<'_>) -> u64 {
 }
 
 /// How many entries are in `range`; stops counting at `most`.
-pub(super) fn count(view: &View<'_>, range: Range, most: u64) -> Result<u64, EngineError> {
+pub(super) fn count(view: &StreamView<'_>, range: Range, most: u64) -> Result<u64, EngineError> {
     let mut count = 0;
     view.visit(range, Order::Forwards, &mut |_, _| {
         count += 1;

@@ -6,21 +6,21 @@ use super::OPTIONS_FORMAT;
 use super::change::count;
 use super::entry::replies;
 use super::id::{DefaultSeq, Range, StreamId};
-use super::request::Request;
-use super::view::{Order, View};
+use super::request::XreadArgs;
+use super::view::{Order, StreamView};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
+use crate::context::stop::CommandResult;
 
 /// XLEN key.
-pub(super) fn xlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xlen(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let record = on.find_kind(args.at(1), Kind::Stream)?;
-    let stream = record.as_ref().map(|record| View::of(on.reader, record)).transpose()?;
+    let stream = record.as_ref().map(|record| StreamView::of(on.reader, record)).transpose()?;
     Ok(count(stream.map_or(0, |stream| stream.figures.count)))
 }
 
 /// XRANGE key start end [COUNT count], XREVRANGE key end start [COUNT count].
-pub(super) fn xrange(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(super) fn xrange(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> CommandResult {
     let (order, first, last) = match id {
         CommandId::Xrevrange => (Order::Backwards, args.at(3), args.at(2)),
         _ => (Order::Forwards, args.at(2), args.at(3)),
@@ -40,22 +40,22 @@ pub(super) fn xrange(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Out
         return Ok(Reply::NilArray);
     }
     on.budgeted.keep_all();
-    Ok(replies(on, &View::of(on.reader, &record)?, (range, order), count)?.finish())
+    Ok(replies(on, &StreamView::of(on.reader, &record)?, (range, order), count)?.finish())
 }
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...].
-pub(super) fn xread(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xread(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let is_new = on.may_answer_as_in(OPTIONS_FORMAT)?;
-    let request = Request::parse(args, on.name, false, is_new)?;
+    let request = XreadArgs::parse(args, on.name, false, is_new)?;
     let mut found = Vec::new();
     on.budgeted.keep_all();
     for (key, id) in request.keys() {
         let record = on.find_kind(key, Kind::Stream)?;
-        let stream = record.as_ref().map(|record| View::of(on.reader, record)).transpose()?;
+        let stream = record.as_ref().map(|record| StreamView::of(on.reader, record)).transpose()?;
         let behind = match id {
             b"$" => stream.as_ref().map_or(StreamId::MIN, |stream| stream.figures.last),
             b"+" if is_new => {
-                let last = stream.as_ref().map(View::last).transpose()?;
+                let last = stream.as_ref().map(StreamView::last).transpose()?;
                 last.and_then(StreamId::previous).unwrap_or(StreamId::MIN)
             }
             b">" => {

@@ -12,7 +12,7 @@ use super::id::{DefaultSeq, StreamId};
 use super::sharing::GroupEditor;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 
 /// The reply for an ID without an entry, or one that was not pending.
 const NOT_FOUND: i64 = -1;
@@ -96,12 +96,12 @@ impl<'k> GroupStates<'k> {
 }
 
 /// `[KEEPREF | DELREF | ACKED] IDS numids id [id ...]`, in any order.
-struct Request<'a> {
+struct IdListArgs<'a> {
     references: RefPolicy,
     ids: Vec<&'a [u8]>,
 }
 
-impl<'a> Request<'a> {
+impl<'a> IdListArgs<'a> {
     fn parse(args: Args<'a>, from: usize) -> Result<Self, EarlyExit> {
         let (mut references, mut ids, mut rest) = (None, Vec::new(), args.iter_from(from));
         while let Some(word) = rest.next() {
@@ -165,9 +165,9 @@ fn delete(
 }
 
 /// XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...].
-pub(super) fn xdelex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xdelex(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let stream = StreamEditor::open(on, args.at(1))?;
-    let request = Request::parse(args, 2)?;
+    let request = IdListArgs::parse(args, 2)?;
     if !stream.exists() {
         return Ok(request.none_found());
     }
@@ -176,9 +176,9 @@ pub(super) fn xdelex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...].
-pub(super) fn xackdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xackdel(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let stream = StreamEditor::open(on, args.at(1))?;
-    let request = Request::parse(args, 3)?;
+    let request = IdListArgs::parse(args, 3)?;
     let Some(sharing) = group_of(on, &stream, args.at(2))? else { return Ok(request.none_found()) };
     let mut ids = request.parsed_ids()?;
     let were_pending = sharing.acknowledge(on, &ids)?;

@@ -13,7 +13,7 @@ use super::group::PendingEntry;
 use super::id::{DefaultSeq, StreamId};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 
 /// The name of the consumer that owns released entries.
 pub(super) const NOBODY: &[u8] = b"";
@@ -31,14 +31,14 @@ enum NackMode {
     These(u64),
 }
 
-struct Request {
+struct XnackArgs {
     deliveries: NackMode,
     ids: Vec<StreamId>,
     /// Entries that are not pending become pending.
     force: bool,
 }
 
-impl Request {
+impl XnackArgs {
     fn parse(args: Args<'_>) -> Result<Self, EarlyExit> {
         let wrong = |text: &str| EarlyExit::from(Reply::err(text.to_owned()));
         let deliveries = match args.at(3).to_ascii_uppercase().as_slice() {
@@ -81,12 +81,12 @@ impl Request {
 }
 
 /// XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE].
-pub(super) fn xnack(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xnack(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let stream = StreamEditor::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));
     };
-    let request = Request::parse(args)?;
+    let request = XnackArgs::parse(args)?;
     let (mut nobody, mut released) = (None, 0);
     for id in request.ids {
         let old = sharing.pending(on, id)?;

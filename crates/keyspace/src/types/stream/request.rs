@@ -9,7 +9,7 @@ use crate::context::patience::BlockTimeout;
 use crate::context::stop::EarlyExit;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Request<'a> {
+pub(super) struct XreadArgs<'a> {
     args: Args<'a>,
     /// The group and the consumer.
     pub(super) group: Option<(&'a [u8], &'a [u8])>,
@@ -26,7 +26,7 @@ pub(super) struct Request<'a> {
     keys: (usize, usize),
 }
 
-impl<'a> Request<'a> {
+impl<'a> XreadArgs<'a> {
     /// Parses the arguments of `XREAD`, or of `XREADGROUP`.
     pub(super) fn parse(
         args: Args<'a>,

@@ -15,7 +15,7 @@ use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
 use crate::store::changes::KeyChange;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 
 /// The number of the first group.
 const FIRST_NUMBER: u32 = 1;
@@ -95,7 +95,7 @@ impl<'a> GroupEditor<'a> {
         on.store.put_copy(key.as_slice(), &number.to_be_bytes())?;
         self.group.consumers += 1;
         if let Some(key) = self.key {
-            on.store.notify(on.db, key, Event::stream("xgroup-createconsumer"));
+            on.store.notify(on.db, key, KeyspaceEvent::stream("xgroup-createconsumer"));
         }
         let name = name.to_vec();
         let consumer = Consumer { number, seen_ms: now_ms, active_ms: None, pending: 0, name };
@@ -290,7 +290,7 @@ fn next_number(on: &mut WriteContext<'_>, object: u64) -> Result<u32, EarlyExit>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::copies::CopyArena;
+    use crate::layout::copies::ReplyArena;
     use crate::testing::TestKeyspace;
 
     /// The digest after a command that changes these consumers, in this order.
@@ -301,7 +301,7 @@ mod tests {
             play.run(&format!("XGROUP CREATECONSUMER s g {name}"));
         }
         play.entry(|keyspace| {
-            let (store, copies) = (&mut keyspace.store, &CopyArena::default());
+            let (store, copies) = (&mut keyspace.store, &ReplyArena::default());
             let on = &mut WriteContext {
                 store,
                 copies,

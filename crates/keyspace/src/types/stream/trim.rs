@@ -10,7 +10,7 @@ use super::editing::StreamEditor;
 use super::id::{DefaultSeq, Range, StreamId};
 use super::reach::count;
 use super::references::{GroupStates, RefPolicy};
-use super::view::{Order, View};
+use super::view::{Order, StreamView};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::EarlyExit;
@@ -22,7 +22,7 @@ const LIMIT: u64 = 100 * WHOLE;
 
 /// Which entries to remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bound {
+enum TrimThreshold {
     /// MAXLEN: remove all entries except this many.
     Length(u64),
     /// MINID: remove the entries before this ID.
@@ -31,15 +31,15 @@ enum Bound {
 
 /// `MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Trim {
-    bound: Option<Bound>,
+pub(super) struct TrimOptions {
+    bound: Option<TrimThreshold>,
     is_approximate: bool,
     limit: Option<u64>,
     references: Option<RefPolicy>,
     knows_references: bool,
 }
 
-impl Trim {
+impl TrimOptions {
     /// Creates empty trim options for a cluster in this format.
     pub(super) fn in_format(format: u64) -> Self {
         Self { knows_references: format >= OPTIONS_FORMAT, ..Self::default() }
@@ -61,7 +61,7 @@ impl Trim {
 
     /// True if the newest entry stays, whatever its ID.
     pub(super) fn keeps_newest(&self) -> bool {
-        matches!(self.bound, None | Some(Bound::Length(1..)))
+        matches!(self.bound, None | Some(TrimThreshold::Length(1..)))
     }
 
     /// Returns the maximum number of entries that trimming may examine.
@@ -110,9 +110,9 @@ impl Trim {
         self.bound = Some(if is_length {
             let length = number::parse_or_error(args.at(at))?;
             let negative = |_| EarlyExit::from(Reply::err("The MAXLEN argument must be >= 0."));
-            Bound::Length(u64::try_from(length).map_err(negative)?)
+            TrimThreshold::Length(u64::try_from(length).map_err(negative)?)
         } else {
-            Bound::Id(StreamId::parse_strict(args.at(at), DefaultSeq::First)?)
+            TrimThreshold::Id(StreamId::parse_strict(args.at(at), DefaultSeq::First)?)
         });
         Ok(Some(at + 1))
     }
@@ -144,9 +144,11 @@ impl Trim {
         let length = stream.figures.count;
         let too_many = match self.bound {
             None => 0,
-            Some(Bound::Length(length_max)) => length.saturating_sub(length_max),
+            Some(TrimThreshold::Length(length_max)) => length.saturating_sub(length_max),
             // Counting one more than the limit is enough to know that there are more.
-            Some(Bound::Id(id)) => in_front_of(&stream.view(on), id, limit.saturating_add(1))?,
+            Some(TrimThreshold::Id(id)) => {
+                in_front_of(&stream.view(on), id, limit.saturating_add(1))?
+            }
         };
         let removed = if !self.is_approximate || (too_many == length && length <= limit) {
             too_many
@@ -170,10 +172,10 @@ impl Trim {
     ) -> Result<u64, EngineError> {
         let (too_many, last) = match self.bound {
             None => (0, None),
-            Some(Bound::Length(most)) => {
+            Some(TrimThreshold::Length(most)) => {
                 (stream.figures.count.saturating_sub(most), Some(StreamId::MAX))
             }
-            Some(Bound::Id(id)) => (u64::MAX, id.previous()),
+            Some(TrimThreshold::Id(id)) => (u64::MAX, id.previous()),
         };
         let most = too_many.min(self.most());
         let Some(last) = last.filter(|_| most > 0) else { return Ok(0) };
@@ -203,7 +205,7 @@ impl Trim {
 }
 
 /// How many entries have lower IDs; stops counting at `most`.
-fn in_front_of(stream: &View<'_>, id: StreamId, most: u64) -> Result<u64, EngineError> {
+fn in_front_of(stream: &StreamView<'_>, id: StreamId, most: u64) -> Result<u64, EngineError> {
     if id > stream.figures.last {
         return Ok(stream.figures.count.min(most));
     }

@@ -9,7 +9,7 @@ use super::entry::Entry;
 use super::group::Groups;
 use super::id::{Range, StreamId};
 use crate::layout::codec::Decoder;
-use crate::layout::copies::CopyArena;
+use crate::layout::copies::ReplyArena;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::types::packed;
@@ -38,7 +38,7 @@ pub(super) struct StreamMetadata {
 
 /// How the entries are stored.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Form<'a> {
+pub(super) enum Storage<'a> {
     /// The entries are packed into the key's record.
     Packed(&'a [u8]),
     /// Each entry is stored in a separate record, under this object ID.
@@ -48,7 +48,7 @@ pub(super) enum Form<'a> {
 /// Decodes the record of a stream's key.
 pub(super) fn decode<'a>(
     record: &'a Record<'_>,
-) -> Result<(StreamMetadata, Form<'a>), EngineError> {
+) -> Result<(StreamMetadata, Storage<'a>), EngineError> {
     let mut decoder = Decoder::new(record.payload());
     let decoded = (|| {
         let take = StreamId::take;
@@ -57,7 +57,7 @@ pub(super) fn decode<'a>(
             let (last, deleted) = (take(&mut decoder)?, take(&mut decoder)?);
             let (added, first) = (decoder.u64()?, take(&mut decoder)?);
             let figures = StreamMetadata { count, first, last, deleted, added };
-            return decoder.is_empty().then_some((figures, Form::Spread(object)));
+            return decoder.is_empty().then_some((figures, Storage::Spread(object)));
         }
         let (last, deleted) = (take(&mut decoder)?, take(&mut decoder)?);
         let (added, entries) = (decoder.u64()?, decoder.rest());
@@ -65,7 +65,7 @@ pub(super) fn decode<'a>(
         let first = packed::elements(entries)
             .next()
             .map_or(Some(StreamId::MIN), |first| take(&mut Decoder::new(first.name)))?;
-        Some((StreamMetadata { count, first, last, deleted, added }, Form::Packed(entries)))
+        Some((StreamMetadata { count, first, last, deleted, added }, Storage::Packed(entries)))
     })();
     decoded.ok_or_else(|| damaged("stream"))
 }
@@ -87,13 +87,13 @@ pub(super) enum Order {
 /// Receives entries, each with its ID and its fields; `Break` ends the visit.
 type Visitor<'a> = &'a mut dyn FnMut(StreamId, &FoundValue<'_>) -> ControlFlow<()>;
 
-pub(crate) struct View<'a> {
+pub(crate) struct StreamView<'a> {
     pub(super) reader: &'a dyn Reader,
     pub(super) figures: StreamMetadata,
-    pub(super) form: Form<'a>,
+    pub(super) form: Storage<'a>,
 }
 
-impl<'a> View<'a> {
+impl<'a> StreamView<'a> {
     /// The stream with this record.
     pub(crate) fn of(reader: &'a dyn Reader, record: &'a Record<'_>) -> Result<Self, EngineError> {
         let (figures, form) = decode(record)?;
@@ -103,8 +103,8 @@ impl<'a> View<'a> {
     /// Returns the stream's consumer groups, or `None` for a packed stream, which has none.
     pub(super) fn groups(&self) -> Option<Groups<'a>> {
         match self.form {
-            Form::Packed(_) => None,
-            Form::Spread(object) => Some(Groups { reader: self.reader, object }),
+            Storage::Packed(_) => None,
+            Storage::Spread(object) => Some(Groups { reader: self.reader, object }),
         }
     }
 
@@ -130,7 +130,7 @@ impl<'a> View<'a> {
             if id < first || id > last { ControlFlow::Continue(()) } else { visitor(id, value) }
         };
         match self.form {
-            Form::Packed(entries) => {
+            Storage::Packed(entries) => {
                 let mut elements: Vec<_> = packed::elements(entries).collect();
                 if order == Order::Backwards {
                     elements.reverse();
@@ -141,7 +141,7 @@ impl<'a> View<'a> {
                     }
                 }
             }
-            Form::Spread(object) => {
+            Storage::Spread(object) => {
                 let (from, mut to) = (key(object, first), key(object, last));
                 to.push(&[0]);
                 let mut show = |key: &[u8], value: &FoundValue<'_>| {
@@ -166,7 +166,7 @@ impl<'a> View<'a> {
         range: Range,
         order: Order,
         count: usize,
-        copies: &CopyArena,
+        copies: &ReplyArena,
     ) -> Result<Vec<Entry>, EngineError> {
         let mut entries = Vec::new();
         if count > 0 {
@@ -200,8 +200,8 @@ impl<'a> View<'a> {
     /// True when there is an entry with this ID.
     pub(super) fn has(&self, id: StreamId) -> Result<bool, EngineError> {
         Ok(match self.form {
-            Form::Packed(entries) => packed::find(entries, &id.to_bytes()).is_some(),
-            Form::Spread(object) => self.reader.get(key(object, id).as_slice())?.is_some(),
+            Storage::Packed(entries) => packed::find(entries, &id.to_bytes()).is_some(),
+            Storage::Spread(object) => self.reader.get(key(object, id).as_slice())?.is_some(),
         })
     }
 
@@ -209,11 +209,13 @@ impl<'a> View<'a> {
     pub(super) fn get(
         &self,
         id: StreamId,
-        copies: &CopyArena,
+        copies: &ReplyArena,
     ) -> Result<Option<Entry>, EngineError> {
         match self.form {
-            Form::Packed(_) => Ok(self.entries(Range::only(id), Order::Forwards, 1, copies)?.pop()),
-            Form::Spread(object) => {
+            Storage::Packed(_) => {
+                Ok(self.entries(Range::only(id), Order::Forwards, 1, copies)?.pop())
+            }
+            Storage::Spread(object) => {
                 let found = self.reader.get(key(object, id).as_slice())?;
                 Ok(found.map(|value| Entry { id, fields: copies.keep(&value) }))
             }

@@ -8,18 +8,18 @@ use quorate_engine::EngineError;
 
 use super::group::PendingEntry;
 use super::id::Range;
-use super::request::Request;
-use super::view::{Order, View};
-use crate::context::awaited::{AwaitedKind, BlockedOn};
+use super::request::XreadArgs;
+use super::view::{Order, StreamView};
+use crate::context::awaited::{AwaitedType, BlockedOn};
 use crate::context::reading::ReadContext;
 
 /// What XREAD or XREADGROUP waits for; `None` if it does not wait.
 pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
-    let request = Request::parse(args, spec.name, spec.id == Id::Xreadgroup, true).ok()?;
+    let request = XreadArgs::parse(args, spec.name, spec.id == Id::Xreadgroup, true).ok()?;
     let (group, _) = request.group.unwrap_or_default();
     let kind = match request.claim_ms {
-        None => AwaitedKind::Entries(group.into()),
-        Some(idle_ms) => AwaitedKind::EntriesOrIdle(group.into(), idle_ms),
+        None => AwaitedType::Entries(group.into()),
+        Some(idle_ms) => AwaitedType::EntriesOrIdle(group.into(), idle_ms),
     };
     let most = u64::try_from(request.count).unwrap_or(u64::MAX);
     Some(BlockedOn { patience: request.patience?, kind, most })
@@ -33,7 +33,7 @@ pub(crate) fn first_delivery_ms(
 ) -> Result<Option<u64>, EngineError> {
     let record = on.peek(key)?.filter(|record| record.kind() == Kind::Stream);
     let Some(record) = record else { return Ok(None) };
-    let stream = View::of(on.reader, &record)?;
+    let stream = StreamView::of(on.reader, &record)?;
     let Some(groups) = stream.groups() else { return Ok(None) };
     let Some(group) = groups.find(group)? else { return Ok(None) };
     let mut pending = groups.pending_in(group.number, Range::ALL, usize::MAX, |_| true)?;
@@ -56,7 +56,7 @@ pub(crate) fn supply(
 ) -> Result<u64, EngineError> {
     let record = on.peek(key)?.filter(|record| record.kind() == Kind::Stream);
     let Some(record) = record else { return Ok(most) };
-    let stream = View::of(on.reader, &record)?;
+    let stream = StreamView::of(on.reader, &record)?;
     let group = stream.groups().map(|groups| groups.find(group)).transpose()?.flatten();
     let Some(group) = group else { return Ok(most) };
     let mut count = 0;

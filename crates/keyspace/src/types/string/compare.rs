@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 
 /// From this cluster format on, SET supports comparisons other than IFEQ.
 const COMPARISONS_FORMAT: u64 = 3;
@@ -59,13 +59,13 @@ fn digest_of(value: &[u8]) -> String {
 }
 
 /// DIGEST key.
-pub(crate) fn digest(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn digest(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let found = on.find_string(args.at(1))?;
     Ok(Reply::bulk_or_nil(found.map(|record| digest_of(record.payload()).into())))
 }
 
 /// DELEX key <IFEQ value | IFNE value | IFDEQ digest | IFDNE digest>.
-pub(crate) fn delex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn delex(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     if args.len() != 4 {
         return Ok(wrong_arity(on.name));
     }
@@ -85,7 +85,7 @@ pub(crate) fn delex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// DELIFEQ key value.
-pub(crate) fn delifeq(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn delifeq(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?.filter(|old| old.payload() == args.at(2));
     let Some(old) = old else { return Ok(Reply::Int(0)) };

@@ -1,14 +1,14 @@
 //! Provides the string operations that generic commands such as OBJECT and DUMP require.
 
 use quorate_api::Kind;
-use quorate_rdb::{self as rdb, Piece};
+use quorate_rdb::{self as rdb, ValuePiece};
 
 use crate::context::number;
 use crate::context::stop::wrong_type;
 use crate::layout::record::{Encoding, Record};
-use crate::types::data_type::DataType;
+use crate::types::data_type::TypeOps;
 
-pub(crate) const TYPE: DataType = DataType {
+pub(crate) const TYPE: TypeOps = TypeOps {
     read: None,
     encoding,
     records_beside: |_, _, _| Ok(Vec::new()),
@@ -17,7 +17,7 @@ pub(crate) const TYPE: DataType = DataType {
     rdb_elements: |_, _| Ok(Some(1)),
     next_piece: |cursor, _, record| {
         cursor.is_over = true;
-        Ok(Some(Piece::String(record.payload().to_vec())))
+        Ok(Some(ValuePiece::String(record.payload().to_vec())))
     },
     next_group_part: |_, _, _| Ok(None),
     are_valid: |_| false,

@@ -5,17 +5,17 @@ use quorate_api::{Args, Kind, Reply};
 use super::options::{Expiry, parse_getex};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Outcome;
-use crate::store::event::Event;
+use crate::context::stop::CommandResult;
+use crate::store::event::KeyspaceEvent;
 
 /// GET key.
-pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let found = on.find_string(args.at(1))?;
     Ok(found.map_or(Reply::Nil, |record| record.reply(on.copies)))
 }
 
 /// MGET key [key ...]: values of other types count as missing.
-pub(crate) fn mget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn mget(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let mut values = Vec::with_capacity(args.len());
     for (nth, key) in args.iter_from(1).enumerate() {
         on.expect(nth, args);
@@ -27,14 +27,14 @@ pub(crate) fn mget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// STRLEN key.
-pub(crate) fn strlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn strlen(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let found = on.find_string(args.at(1))?;
     let length = found.map_or(0, |record| record.payload_len());
     Ok(Reply::Int(i64::try_from(length).unwrap_or(i64::MAX)))
 }
 
 /// GETDEL key.
-pub(crate) fn getdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn getdel(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let place = on.place(args.at(1));
     let Some(old) = on.find_string(&place)? else { return Ok(Reply::Nil) };
     on.remove(&place, old.brief())?;
@@ -42,7 +42,7 @@ pub(crate) fn getdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// GETEX key [EX seconds | PX milliseconds | EXAT ... | PXAT ... | PERSIST].
-pub(crate) fn getex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn getex(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let expiry = parse_getex(args)?;
     let place = on.place(args.at(1));
     let Some(old) = on.find_string(&place)? else { return Ok(Reply::Nil) };
@@ -57,7 +57,7 @@ pub(crate) fn getex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     if expire_ms != old.expire_ms() {
         on.set_expiry(&place, old, expire_ms)?;
     } else if matches!(expiry, Expiry::At(_)) {
-        on.notify(&place, Event::EXPIRE);
+        on.notify(&place, KeyspaceEvent::EXPIRE);
     }
     Ok(Reply::Bulk(value))
 }

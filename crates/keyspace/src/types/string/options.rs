@@ -4,7 +4,7 @@
 use quorate_api::{Args, Reply};
 
 use super::compare::Comparison;
-use crate::context::expiry::Time;
+use crate::context::expiry::TimeArg;
 use crate::context::stop::EarlyExit;
 
 /// The condition for setting a value.
@@ -32,7 +32,7 @@ pub(crate) enum Expiry<'a> {
     /// PERSIST.
     Persist,
     /// EX, PX, EXAT, PXAT.
-    At(Time<'a>),
+    At(TimeArg<'a>),
 }
 
 /// The options of SET.
@@ -112,7 +112,7 @@ fn parse_time<'a>(
     next: Option<&'a [u8]>,
     before: Expiry<'_>,
 ) -> Option<(Expiry<'a>, usize)> {
-    let new = Time::of_option(word, next?)?;
+    let new = TimeArg::of_option(word, next?)?;
     let compatible = match before {
         Expiry::Unsaid => true,
         Expiry::At(time) => time.unit == new.unit && time.origin == new.origin,

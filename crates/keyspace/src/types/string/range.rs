@@ -7,10 +7,10 @@ use quorate_engine::Patch;
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{EarlyExit, Outcome};
+use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::record::{Encoding, Record};
 use crate::store::KeyLocation;
-use crate::store::event::Event;
+use crate::store::event::KeyspaceEvent;
 
 /// Returns the reply with a string's new length.
 fn length(bytes: usize) -> Reply {
@@ -18,8 +18,8 @@ fn length(bytes: usize) -> Reply {
 }
 
 /// APPEND key value.
-pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let (place, bytes, event) = (on.place(args.at(1)), args.at(2), Event::string("append"));
+pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
+    let (place, bytes, event) = (on.place(args.at(1)), args.at(2), KeyspaceEvent::string("append"));
     let Some(old) = on.find_string(&place)? else {
         WriteContext::check_length(bytes.len())?;
         let head = on.store.head_for(on.string_head(Encoding::Auto, None), bytes.len());
@@ -32,7 +32,7 @@ pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SETRANGE key offset value.
-pub(crate) fn setrange(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn setrange(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let offset = number::parse_or_error(args.at(2))?;
     let Ok(offset) = usize::try_from(offset) else {
         return Ok(Reply::err("offset is out of range"));
@@ -43,7 +43,7 @@ pub(crate) fn setrange(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(length(old.as_ref().map_or(0, Record::payload_len)));
     }
     let patch = Patch { offset, bytes: args.at(3) };
-    put_parts(on, &place, old, &[patch], Event::string("setrange")).map(length)
+    put_parts(on, &place, old, &[patch], KeyspaceEvent::string("setrange")).map(length)
 }
 
 /// Writes `patches` into the string `old`. If `old` is shorter, zeros fill the gap. Returns the new
@@ -53,7 +53,7 @@ pub(crate) fn put_parts(
     place: &KeyLocation<'_>,
     mut old: Option<Record<'static>>,
     patches: &[Patch<'_>],
-    event: Event,
+    event: KeyspaceEvent,
 ) -> Result<usize, EarlyExit> {
     let ends = patches.iter().map(|patch| patch.offset.saturating_add(patch.bytes.len()));
     let end = ends.max().unwrap_or_default();
@@ -79,7 +79,7 @@ pub(crate) fn put_parts(
 
 /// GETRANGE key start end, and its old name SUBSTR. Both offsets are inclusive, and negative ones
 /// count from the end.
-pub(crate) fn getrange(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn getrange(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     let (start, end) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::bulk(b"")) };
     let range = clamp(start, end, record.payload_len());

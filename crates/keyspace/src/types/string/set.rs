@@ -5,10 +5,10 @@ use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
 
 use super::options::{Condition, Expiry, SetOptions};
-use crate::context::applying::{Lifetime, WriteContext};
-use crate::context::expiry::{Now, Time, TimeBase, Unit};
+use crate::context::applying::{StringExpiry, WriteContext};
+use crate::context::expiry::{CommandTime, TimeArg, TimeBase, Unit};
 use crate::context::number;
-use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
+use crate::context::stop::{CommandResult, EarlyExit, wrong_arity};
 use crate::layout::record::Record;
 use crate::store::hint;
 
@@ -23,16 +23,16 @@ pub(crate) fn is_unconditional(args: Args<'_>) -> bool {
 }
 
 #[inline]
-fn lifetime(expiry: Expiry<'_>, now: Now, name: &str) -> Result<Lifetime, EarlyExit> {
+fn lifetime(expiry: Expiry<'_>, now: CommandTime, name: &str) -> Result<StringExpiry, EarlyExit> {
     Ok(match expiry {
-        Expiry::At(time) => Lifetime::Until(time.positive(now, name)?),
-        Expiry::Keep => Lifetime::Kept,
-        Expiry::Unsaid | Expiry::Persist => Lifetime::Endless,
+        Expiry::At(time) => StringExpiry::Until(time.positive(now, name)?),
+        Expiry::Keep => StringExpiry::Kept,
+        Expiry::Unsaid | Expiry::Persist => StringExpiry::Endless,
     })
 }
 
 /// SET key value [...].
-pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let options = SetOptions::parse(args, 3)?;
     if matches!(options.condition, Condition::Compared(it) if !it.is_known_in(on.store.format())) {
         return Ok(Reply::syntax());
@@ -68,38 +68,38 @@ pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 fn overwrite(on: &mut WriteContext<'_>, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
     let place = on.place(key);
     let old = on.find_brief(&place)?;
-    on.set_string(&place, old.as_ref(), Lifetime::Endless, value)
+    on.set_string(&place, old.as_ref(), StringExpiry::Endless, value)
 }
 
 /// SETNX key value.
-pub(crate) fn setnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn setnx(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     WriteContext::check_length(args.at(2).len())?;
     let place = on.place(args.at(1));
     if on.find_brief(&place)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    on.set_string(&place, None, Lifetime::Endless, args.at(2))?;
+    on.set_string(&place, None, StringExpiry::Endless, args.at(2))?;
     Ok(Reply::Int(1))
 }
 
 /// SETEX key seconds value, PSETEX key milliseconds value.
-pub(crate) fn setex(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn setex(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> CommandResult {
     let unit = if id == CommandId::Setex { Unit::Seconds } else { Unit::Milliseconds };
-    let time = Time { text: args.at(2), unit, origin: TimeBase::Timestamp };
+    let time = TimeArg { text: args.at(2), unit, origin: TimeBase::Timestamp };
     let expire_ms = time.positive(on.now(), on.name)?;
     WriteContext::check_length(args.at(3).len())?;
     let place = on.place(args.at(1));
     let old = on.find_brief(&place)?;
-    on.set_string(&place, old.as_ref(), Lifetime::Until(expire_ms), args.at(3))?;
+    on.set_string(&place, old.as_ref(), StringExpiry::Until(expire_ms), args.at(3))?;
     Ok(Reply::Ok)
 }
 
 /// GETSET key value.
-pub(crate) fn getset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn getset(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     WriteContext::check_length(args.at(2).len())?;
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
-    on.set_string(&place, old.as_ref().map(Record::brief), Lifetime::Endless, args.at(2))?;
+    on.set_string(&place, old.as_ref().map(Record::brief), StringExpiry::Endless, args.at(2))?;
     Ok(Reply::bulk_or_nil(old.as_ref().map(Record::value)))
 }
 
@@ -127,14 +127,14 @@ fn check_pairs(on: &WriteContext<'_>, args: Args<'_>) -> Result<(), EarlyExit> {
 }
 
 /// MSET key value [key value ...].
-pub(crate) fn mset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn mset(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     check_pairs(on, args)?;
     overwrite_all(on, args)?;
     Ok(Reply::Ok)
 }
 
 /// MSETNX key value [key value ...].
-pub(crate) fn msetnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn msetnx(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     check_pairs(on, args)?;
     for (key, _) in pairs(args) {
         let place = on.place(key);
@@ -147,7 +147,7 @@ pub(crate) fn msetnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | ... | KEEPTTL].
-pub(crate) fn msetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn msetex(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let count = number::parse(args.at(1)).and_then(|count| i32::try_from(count).ok());
     let Some(count @ 1..) = count.and_then(|count| usize::try_from(count).ok()) else {
         return Ok(Reply::err("invalid numkeys value"));

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_api::{OwnedArgs, Spec, command};
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryContext, Keyspace};
+use quorate_keyspace::{CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget};
 
 use crate::costs::counting::{Cost, CountingEngine};
 
@@ -34,7 +34,7 @@ fn run(keyspace: &mut Keyspace, lines: &[String], mut after: impl FnMut(&Keyspac
     begin(keyspace);
     for line in lines {
         let (spec, args) = call(line);
-        let tried = keyspace.try_command(&Budget::of_an_entry(), 0, spec, args.as_args(), 0);
+        let tried = keyspace.try_command(&ReadBudget::of_an_entry(), 0, spec, args.as_args(), 0);
         let reply = tried.unwrap().reply;
         assert!(!reply.is_error(), "{line:.80}: {reply:?}");
         after(keyspace);

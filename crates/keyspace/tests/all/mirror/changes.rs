@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::{CommandId, OwnedCall, Reply};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{
-    Budget, CLUSTER_FORMAT, Change, DbKey, EntryContext, KeyChange, Keyspace, Read, VERSIONED_KEYS,
+    CLUSTER_FORMAT, Change, DbKey, EntryContext, KeyChange, Keyspace, ReadBudget, ReadOutcome,
+    VERSIONED_KEYS,
 };
 
 use super::{SEED, TestRng, any_command, apply, call, number_of, timestamp_of};
@@ -25,9 +26,9 @@ fn listened_to() -> Keyspace {
 
 fn read(keyspace: &Keyspace, db: u8, words: &[&[u8]]) -> Reply {
     let OwnedCall { spec, args, .. } = OwnedCall::new(words).unwrap();
-    match keyspace.read(&Budget::of_an_entry(), 0, db, spec, args.as_args()).unwrap() {
-        Read::Reply(reply) => reply,
-        Read::NeedsTimestamp(_) => unreachable!("the read has the time of the last entry"),
+    match keyspace.read(&ReadBudget::of_an_entry(), 0, db, spec, args.as_args()).unwrap() {
+        ReadOutcome::Reply(reply) => reply,
+        ReadOutcome::NeedsTimestamp(_) => unreachable!("the read has the time of the last entry"),
     }
 }
 

@@ -4,7 +4,7 @@
 use quorate_api::versioned::{
     Import, ImportStep, KeyRange, KeyValue, Put, RangeRequest, RangeResponse, Request as _,
 };
-use quorate_keyspace::{Budget, EntryContext, Read};
+use quorate_keyspace::{EntryContext, ReadBudget, ReadOutcome};
 
 use crate::versioned::node::{Node, call};
 
@@ -42,8 +42,8 @@ fn page(first: i64, revision: i64) -> RangeRequest {
 fn within_a_turn(node: &Node, request: &RangeRequest) -> Option<RangeResponse> {
     let call = request.call();
     let frozen = node.keyspace.freeze();
-    let read = frozen.read(&Budget::of_a_turn(), 0, 0, call.spec, call.args.as_args());
-    let Read::Reply(reply) = read.ok()? else { panic!("nothing expires") };
+    let read = frozen.read(&ReadBudget::of_a_turn(), 0, 0, call.spec, call.args.as_args());
+    let ReadOutcome::Reply(reply) = read.ok()? else { panic!("nothing expires") };
     Some(RangeRequest::parse(reply).unwrap())
 }
 
@@ -70,7 +70,7 @@ fn a_page_of_a_list_in_memory_does_not_walk_the_range() {
     let count = if is_long { 1_000_000 } else { 40_000 };
     let node = with_keys(Node::in_memory(), count);
     let (first, before) = (page(0, 0).call(), node.keyspace.spent().records);
-    node.keyspace.read(&Budget::of_an_entry(), 0, 0, first.spec, first.args.as_args()).unwrap();
+    node.keyspace.read(&ReadBudget::of_an_entry(), 0, 0, first.spec, first.args.as_args()).unwrap();
     let records = node.keyspace.spent().records - before;
     assert!(records < count.cast_unsigned() / 12, "the first page took {records} records");
     later_pages_do_not_walk_the_range(node, count);

@@ -7,7 +7,7 @@ use quorate_api::{CommandId, OwnedArgs, OwnedCall, Reply, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory as _, MemoryEngine};
 use quorate_keyspace::snapshot::{Restore, export};
-use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryContext, Keyspace, Read};
+use quorate_keyspace::{Access, CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget, ReadOutcome};
 use tempfile::TempDir;
 
 /// Buffers so small that most records are only on the disk.
@@ -68,9 +68,10 @@ impl Node {
         if spec.is_write() {
             return self.entry(|keyspace| keyspace.apply(0, spec, args).unwrap());
         }
-        let read = self.keyspace.read(&Budget::of_a_turn(), 0, 0, spec, args);
-        let on_a_lane = |_| self.keyspace.freeze().read(&Budget::of_an_entry(), 0, 0, spec, args);
-        let Ok(Read::Reply(reply)) = read.or_else(on_a_lane) else { panic!("{call:?}") };
+        let read = self.keyspace.read(&ReadBudget::of_a_turn(), 0, 0, spec, args);
+        let on_a_lane =
+            |_| self.keyspace.freeze().read(&ReadBudget::of_an_entry(), 0, 0, spec, args);
+        let Ok(ReadOutcome::Reply(reply)) = read.or_else(on_a_lane) else { panic!("{call:?}") };
         reply
     }
 

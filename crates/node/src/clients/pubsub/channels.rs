@@ -10,12 +10,12 @@ use quorate_replica::Replica;
 
 use crate::clients::pubsub::Hub;
 
-pub(crate) struct NodeChannels<D> {
+pub(crate) struct NodePubSub<D> {
     pub(crate) driver: Rc<RefCell<D>>,
     pub(crate) hub: Hub,
 }
 
-impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
+impl<D: AsRef<Replica>> Channels for NodePubSub<D> {
     fn publish(&self, message: Message) -> usize {
         let found = self.hub.directory().find(&message.topic, &mut |_| Some(()));
         if matches!(self.send(message), PubSubReply::Now(Err(_))) {

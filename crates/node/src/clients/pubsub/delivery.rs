@@ -16,12 +16,14 @@ use quorate_api::channels::{PubSubQuery, PubSubReply};
 use quorate_api::{Delivery, Error, Message, Topic, TopicKind};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::tasks::Job;
-use quorate_keyspace::WorkDone;
+use quorate_keyspace::WorkUnits;
 use tokio::sync::oneshot;
 
-use super::directory::{ChargeFn, Receivers, TopicDirectory, count_reply, lookup_steps};
+use super::directory::{
+    CostCallback, SubscriberMatches, TopicDirectory, count_reply, lookup_steps,
+};
 use super::feed::Feed;
-use super::gaps::Traffic;
+use super::gaps::MessageKind;
 use super::hub::{Hub, State};
 
 /// The work budget of one event loop iteration, in steps of about a nanosecond. Local messages,
@@ -56,13 +58,13 @@ pub(super) enum Origin {
 #[derive(Debug)]
 enum Stage {
     New,
-    Searching(oneshot::Receiver<Receivers>),
+    Searching(oneshot::Receiver<SubscriberMatches>),
     Copying(FanOut),
 }
 
 #[derive(Debug)]
 struct FanOut {
-    found: Receivers,
+    found: SubscriberMatches,
     /// The copy of the message that all subscribers share. It is created for the first subscriber.
     shared: Option<Rc<Message>>,
     /// The number of matching topics whose subscribers have all received the message. The channel
@@ -118,7 +120,7 @@ impl Queue {
 /// would exceed [`SEARCH_STEPS_MAX`].
 fn search_inline<T>(
     steps: &mut usize,
-    search: impl FnOnce(ChargeFn<'_>) -> Option<T>,
+    search: impl FnOnce(CostCallback<'_>) -> Option<T>,
 ) -> Option<T> {
     let end = *steps + budget(SEARCH_STEPS_MAX);
     search(&mut |cost| {
@@ -191,7 +193,7 @@ impl State {
     /// dropped.
     fn search_on_worker<T: Send + 'static>(
         &mut self,
-        search: impl FnOnce(ChargeFn<'_>) -> Option<T> + Send + 'static,
+        search: impl FnOnce(CostCallback<'_>) -> Option<T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
         self.jobs.push(Box::new(move || {
@@ -228,7 +230,7 @@ impl State {
                     else {
                         let directory = directory.clone();
                         let topic = topic.clone();
-                        let search = move |spend: ChargeFn<'_>| directory.find(&topic, spend);
+                        let search = move |spend: CostCallback<'_>| directory.find(&topic, spend);
                         publication.stage = Stage::Searching(self.search_on_worker(search));
                         continue;
                     };
@@ -354,7 +356,11 @@ impl Hub {
 
     /// Queues `messages` for this node's subscribers only. If the queue is full, disconnects the
     /// subscribers for `traffic` instead.
-    pub(super) fn enqueue(&self, messages: impl IntoIterator<Item = Message>, traffic: Traffic) {
+    pub(super) fn enqueue(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+        traffic: MessageKind,
+    ) {
         let mut state = self.0.borrow_mut();
         if let (_, true) = state.push_all_remote(messages) {
             state.queued.note_refusal();
@@ -365,11 +371,11 @@ impl Hub {
     /// Returns the pub/sub work done since the budgets were last reset, in records, the unit in
     /// which the event loop counts work. Each delivery and each subscription change counts as one
     /// record.
-    pub(crate) fn spent(&self) -> WorkDone {
+    pub(crate) fn spent(&self) -> WorkUnits {
         let state = self.0.borrow();
         let steps = state.published.steps + state.arrived.steps + state.inquiry_steps;
         let records = (steps / COPY_STEPS + state.changes) as u64;
-        WorkDone { records, excess: records }
+        WorkUnits { records, excess: records }
     }
 
     /// Resets the work budgets for a new event loop iteration, and delivers queued messages.
@@ -394,7 +400,7 @@ impl Hub {
         let hub = self.clone();
         PubSubReply::Later(Box::pin(async move {
             let directory = hub.directory();
-            let search = move |spend: ChargeFn<'_>| directory.answer(&pubsub_query, spend);
+            let search = move |spend: CostCallback<'_>| directory.answer(&pubsub_query, spend);
             let reply = hub.0.borrow_mut().search_on_worker(search);
             reply.await.map_err(|_| Error::not_applied("the node has stopped"))
         }))

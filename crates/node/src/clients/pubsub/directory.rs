@@ -9,7 +9,7 @@ use quorate_api::channels::PubSubQuery;
 use quorate_api::{Reply, Topic, TopicKind, glob};
 use quorate_consensus::NodeId;
 
-use super::table::{Row, Table};
+use super::table::{TopicCount, TopicTable};
 
 /// The cost of looking up a topic in a table, excluding the name comparison. Costs are measured in
 /// steps of about a nanosecond.
@@ -21,21 +21,21 @@ const GLOB_STEPS: usize = 4;
 
 /// A callback that a search calls with the cost of its next operation, before performing it.
 /// Returning `None` aborts the search.
-pub(super) type ChargeFn<'a> = &'a mut dyn FnMut(usize) -> Option<()>;
+pub(super) type CostCallback<'a> = &'a mut dyn FnMut(usize) -> Option<()>;
 
 /// The per-topic subscriber counts of all members. The cost of a clone depends only on the number
 /// of members, not on the number of topics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TopicDirectory {
-    pub(super) own: Table,
-    pub(super) others: BTreeMap<NodeId, Table>,
+    pub(super) own: TopicTable,
+    pub(super) others: BTreeMap<NodeId, TopicTable>,
     /// Unreachable members. Their subscribers are excluded from all counts.
     pub(super) unreachable: BTreeSet<NodeId>,
 }
 
 /// The result of searching for the subscribers of a published message.
 #[derive(Debug, Default)]
-pub(super) struct Receivers {
+pub(super) struct SubscriberMatches {
     /// The patterns that have subscribers on this node and match the message's channel, sorted.
     pub(super) patterns: Vec<Bytes>,
     /// The number of matching subscriptions on all nodes that were searched.
@@ -46,7 +46,7 @@ pub(super) fn lookup_steps(name: &[u8]) -> usize {
     LOOKUP_STEPS + name.len()
 }
 
-fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: ChargeFn<'_>) -> Option<bool> {
+fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: CostCallback<'_>) -> Option<bool> {
     spend(pattern.cost(name).saturating_mul(GLOB_STEPS).saturating_add(ROW_STEPS))?;
     Some(pattern.matches(name))
 }
@@ -55,10 +55,10 @@ fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: ChargeFn<'_>) -> Opt
 /// `on_match` for each matching pattern. A pattern is only tested if the channel name starts with
 /// the pattern's literal prefix.
 fn count_receivers(
-    table: &Table,
+    table: &TopicTable,
     topic: &Topic,
-    spend: ChargeFn<'_>,
-    mut on_match: impl FnMut(&Row),
+    spend: CostCallback<'_>,
+    mut on_match: impl FnMut(&TopicCount),
 ) -> Option<usize> {
     if table.is_empty() {
         return Some(0);
@@ -95,18 +95,18 @@ impl TopicDirectory {
         Self { own: self.own.clone(), others: BTreeMap::new(), unreachable: BTreeSet::new() }
     }
 
-    fn reachable_tables(&self) -> impl Iterator<Item = &Table> {
+    fn reachable_tables(&self) -> impl Iterator<Item = &TopicTable> {
         self.others
             .iter()
             .filter(|(node, _)| !self.unreachable.contains(node))
             .map(|(_, table)| table)
     }
 
-    fn tables(&self) -> impl Iterator<Item = &Table> {
+    fn tables(&self) -> impl Iterator<Item = &TopicTable> {
         std::iter::once(&self.own).chain(self.reachable_tables())
     }
 
-    pub(super) fn find(&self, topic: &Topic, spend: ChargeFn<'_>) -> Option<Receivers> {
+    pub(super) fn find(&self, topic: &Topic, spend: CostCallback<'_>) -> Option<SubscriberMatches> {
         let mut patterns = Vec::new();
         let mut count =
             count_receivers(&self.own, topic, spend, |row| patterns.push(row.name().clone()))?;
@@ -114,7 +114,7 @@ impl TopicDirectory {
         for table in self.reachable_tables() {
             count += count_receivers(table, topic, spend, |_| {})?;
         }
-        Some(Receivers { patterns, count })
+        Some(SubscriberMatches { patterns, count })
     }
 
     pub(super) fn subscribers(&self, kind: TopicKind, name: &[u8]) -> usize {
@@ -126,7 +126,7 @@ impl TopicDirectory {
         &self,
         kind: TopicKind,
         pattern: Option<&[u8]>,
-        spend: ChargeFn<'_>,
+        spend: CostCallback<'_>,
     ) -> Option<BTreeSet<Bytes>> {
         spend(pattern.map_or(0, <[u8]>::len))?;
         let start =
@@ -148,7 +148,11 @@ impl TopicDirectory {
         Some(names)
     }
 
-    pub(super) fn answer(&self, pubsub_query: &PubSubQuery, spend: ChargeFn<'_>) -> Option<Reply> {
+    pub(super) fn answer(
+        &self,
+        pubsub_query: &PubSubQuery,
+        spend: CostCallback<'_>,
+    ) -> Option<Reply> {
         Some(match pubsub_query {
             PubSubQuery::Receivers(topic) => count_reply(self.find(topic, spend)?.count),
             PubSubQuery::Topics { kind, pattern } => {

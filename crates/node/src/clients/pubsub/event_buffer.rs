@@ -43,7 +43,7 @@ impl Position {
 
 /// Specifies where a reader starts in a shard's stream of keyspace events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Start {
+pub struct StartPosition {
     /// The reader skips all events up to and including this position.
     pub after: Position,
     /// If set, the reader also skips the events that occurred before this time.
@@ -155,7 +155,7 @@ impl EventBuffer {
     /// exact result and this buffer cannot guarantee one.
     pub(crate) fn start_position(
         &self,
-        start: Start,
+        start: StartPosition,
         applied: Index,
         is_leader: bool,
     ) -> Option<Position> {
@@ -215,7 +215,7 @@ mod tests {
         members[1].skip_to(Index(1));
         add(&mut members[0], 1, 1, b"old");
         members.iter_mut().for_each(|buffer| add(buffer, 2, 5000, b"new"));
-        let exact = |after| Start { after, since: None, is_exact: true };
+        let exact = |after| StartPosition { after, since: None, is_exact: true };
         assert_eq!(members[1].start_position(exact(Position::default()), Index(3), false), None);
         let mut after = Position::default();
         let mut messages = Vec::new();
@@ -236,8 +236,11 @@ mod tests {
         let mut buffer = EventBuffer::default();
         (1..=3).for_each(|index| add(&mut buffer, index, 1, b"k"));
         buffer.on_tick(at(3), true);
-        let since =
-            |seconds| Start { since: Some(at(seconds)), is_exact: true, ..Start::default() };
+        let since = |seconds| StartPosition {
+            since: Some(at(seconds)),
+            is_exact: true,
+            ..StartPosition::default()
+        };
         assert_eq!(buffer.start_position(since(2), Index(3), false), None);
         assert_eq!(
             buffer.start_position(since(2), Index(3), true),

@@ -16,7 +16,7 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, MessageRun};
 
-use super::route::{Ack, Control, Position, Request, next_hop, try_send};
+use super::route::{Ack, AckRequest, ControlMessage, SenderPosition, next_hop, try_send};
 use super::run::OpenRun;
 use super::{millis, other_members};
 
@@ -214,10 +214,10 @@ impl Feed {
         receiver.acked = receiver.acked.max(unwanted).max(self.first);
         receiver.sent = receiver.sent.max(receiver.acked);
         receiver.last_ack = Some((ack, now));
-        if ack.request == Request::Resend {
+        if ack.request == AckRequest::Resend {
             receiver.sent = receiver.acked;
         }
-        if ack.request != Request::Nothing {
+        if ack.request != AckRequest::Nothing {
             self.send_position(replica, from);
             self.send(replica, from);
         }
@@ -229,7 +229,7 @@ impl Feed {
         let skipped = (first > self.first).then(|| self.index_of(first - 1));
         let skipped = skipped.and_then(|index| self.backlog.get(index));
         let age_ms = |at| millis(replica.now().since(at));
-        let position = Position {
+        let position = SenderPosition {
             feed: self.id,
             first,
             skipped_age_ms: age_ms(skipped.map_or(self.dropped_at, |run| run.at)),
@@ -238,7 +238,7 @@ impl Feed {
             end: self.is_closed.then(|| self.end()),
         };
         let detour = receiver.and_then(|it| it.detour(replica)).unwrap_or(0);
-        Control::Position(position).send(replica, to, detour);
+        ControlMessage::Position(position).send(replica, to, detour);
     }
 
     /// Drops the messages that are acknowledged or expired, and retries congested links.

@@ -13,14 +13,14 @@ const KEY_EVENT_PREFIX: &[u8] = b"__key";
 
 /// The kinds of messages, which take different paths and are therefore lost independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Traffic {
+pub(crate) enum MessageKind {
     /// Messages that clients or scripts publish.
     Published,
     /// Keyspace notifications.
     KeyEvents,
 }
 
-impl Traffic {
+impl MessageKind {
     pub(super) const ALL: [Self; 2] = [Self::Published, Self::KeyEvents];
 
     /// Returns true if a subscription to `topic` expects messages of this kind.
@@ -44,7 +44,7 @@ impl Traffic {
 impl State {
     /// Disconnects the subscribers for `traffic` that were connected at `until`, or all of them.
     /// `cause` says why messages are missing.
-    pub(super) fn disconnect(&self, traffic: Traffic, until: Option<Mono>, cause: &str) {
+    pub(super) fn disconnect(&self, traffic: MessageKind, until: Option<Mono>, cause: &str) {
         let affected = self.mailboxes.values().filter(|mailbox| {
             mailbox.expects(traffic) && until.is_none_or(|until| mailbox.since <= until)
         });
@@ -59,12 +59,12 @@ impl State {
         if let Some(Gap { member, until }) = gap {
             let name = replica.name_of(member);
             let cause = format!("{name} has crashed, was unreachable, or has published too fast");
-            self.disconnect(Traffic::Published, Some(until), &cause);
+            self.disconnect(MessageKind::Published, Some(until), &cause);
         }
     }
 
     /// Returns true if a subscriber expects published messages.
     pub(super) fn expects_published(&self) -> bool {
-        self.mailboxes.values().any(|mailbox| mailbox.expects(Traffic::Published))
+        self.mailboxes.values().any(|mailbox| mailbox.expects(MessageKind::Published))
     }
 }

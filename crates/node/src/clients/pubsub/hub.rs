@@ -17,13 +17,13 @@ use super::delivery::Queue;
 use super::directory::TopicDirectory;
 use super::event_buffer::EventBuffer;
 use super::feed::Feed;
-use super::gaps::Traffic;
+use super::gaps::MessageKind;
 use super::key_events::SubscriberDemand;
 use super::mailbox::{SubscriberQueue, UnreadBytes};
-use super::reports::Reports;
+use super::reports::PendingReports;
 use super::root_hub::RootHub;
-use super::sources::Sources;
-use super::table::Table;
+use super::sources::PeerFeeds;
+use super::table::TopicTable;
 
 /// The estimated memory overhead of a subscription, excluding its channel name or pattern.
 const SUBSCRIPTION_BYTES: usize = 256;
@@ -47,8 +47,8 @@ pub(super) struct State {
     /// removed. These subscriptions count towards `subscriptions` until then.
     disconnected: Vec<(u64, btree_set::IntoIter<Topic>)>,
     /// Obsolete tables of other members' subscriber counts, which are freed incrementally.
-    obsolete_tables: Vec<Table>,
-    pub(super) reports: Reports,
+    obsolete_tables: Vec<TopicTable>,
+    pub(super) reports: PendingReports,
     last_id: u64,
     counts: TopicCounts,
     /// The memory of all subscriptions, in the buffer pool.
@@ -78,7 +78,7 @@ pub(super) struct State {
     /// Members that have missed a subscriber count update because their link was full.
     out_of_sync: BTreeSet<NodeId>,
     pub(super) feed: Feed,
-    pub(super) sources: Sources,
+    pub(super) sources: PeerFeeds,
     /// The boot time at the last tick.
     pub(super) now: Mono,
     /// Set only in the root group: the handle through which this node's shard members reach this
@@ -201,7 +201,7 @@ impl Hub {
             is_member.then(|| env.clock.now()),
             state.queued.charge(0),
         );
-        (state.sources, state.now) = (Sources::new(now), now);
+        (state.sources, state.now) = (PeerFeeds::new(now), now);
         drop(state);
         hub
     }
@@ -308,7 +308,7 @@ impl Hub {
         state.reports.retain(&is_member);
         if state.sources.retain(&is_member) {
             state.disconnect(
-                Traffic::Published,
+                MessageKind::Published,
                 None,
                 "a member was removed while it was unreachable",
             );

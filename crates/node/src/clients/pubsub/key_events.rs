@@ -14,8 +14,8 @@ use quorate_replica::effects::KeyChanges;
 use quorate_replica::{ClusterState, Replica};
 use tokio::sync::watch;
 
-use super::event_buffer::{Position, Start};
-use super::{Hub, Traffic};
+use super::event_buffer::{Position, StartPosition};
+use super::{Hub, MessageKind};
 
 /// The bit in [`KeyEvent::channels`] that selects the `__keyspace@<db>__:<key>` channel.
 const KEYSPACE_CHANNEL: u8 = 1;
@@ -81,7 +81,7 @@ type DemandSender = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
 impl SubscriberDemand {
     /// Records that `topic` has gained its first subscriber (`is_subscribed`) or lost its last one.
     pub(super) fn count(&mut self, topic: &Topic, is_subscribed: bool) {
-        if Traffic::KeyEvents.reaches(topic) {
+        if MessageKind::KeyEvents.reaches(topic) {
             if is_subscribed {
                 self.topics += 1;
             } else {
@@ -106,7 +106,7 @@ impl Hub {
     /// events. Returns `None` if events after `start` are missing.
     pub(crate) fn open_events(
         &self,
-        start: Start,
+        start: StartPosition,
         replica: &Replica,
     ) -> Option<(Position, watch::Receiver<()>)> {
         let buffer = &self.0.borrow().event_buffer;
@@ -132,7 +132,7 @@ impl Hub {
             KeyEvent::read_messages(reader, &mut messages)?;
         }
         if !messages.is_empty() {
-            self.enqueue(messages, Traffic::KeyEvents);
+            self.enqueue(messages, MessageKind::KeyEvents);
             self.0.borrow_mut().wake();
         }
         Ok(())
@@ -161,7 +161,7 @@ impl Hub {
         if self.0.borrow().root.is_some() {
             self.0.borrow_mut().event_buffer.add(changed.index, now, events);
         } else if self.has_subscribers() {
-            self.enqueue(events.flat_map(KeyEvent::messages), Traffic::KeyEvents);
+            self.enqueue(events.flat_map(KeyEvent::messages), MessageKind::KeyEvents);
         }
         if changed.changes.iter().any(|change| matches!(change, Change::Gap { events: 1.. })) {
             self.skip_key_events(changed.index, "one write has changed too many keys");
@@ -193,7 +193,7 @@ impl Hub {
 
     /// Disconnects the subscribers for keyspace events, because events are missing.
     pub(crate) fn miss_key_events(&self, cause: &str) {
-        self.0.borrow().disconnect(Traffic::KeyEvents, None, cause);
+        self.0.borrow().disconnect(MessageKind::KeyEvents, None, cause);
     }
 
     /// Drops expired keyspace events from a shard member's buffer, and records whether the member

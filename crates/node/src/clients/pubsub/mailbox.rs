@@ -12,7 +12,7 @@ use quorate_api::buffers::{Account, Charge};
 use quorate_api::{Delivery, Message, Topic};
 use quorate_env::Mono;
 
-use super::gaps::Traffic;
+use super::gaps::MessageKind;
 
 /// The memory overhead of a message in each subscriber queue that contains it.
 const DELIVERY_BYTES: usize = 64;
@@ -37,18 +37,18 @@ impl AsRef<[u8]> for CountedPayload {
 }
 
 /// A payload that a subscriber has dequeued but not yet written to its client.
-struct HeldPayload {
+struct UnsentPayload {
     payload: Bytes,
     held_bytes: Arc<AtomicUsize>,
 }
 
-impl AsRef<[u8]> for HeldPayload {
+impl AsRef<[u8]> for UnsentPayload {
     fn as_ref(&self) -> &[u8] {
         &self.payload
     }
 }
 
-impl Drop for HeldPayload {
+impl Drop for UnsentPayload {
     fn drop(&mut self) {
         self.held_bytes.fetch_sub(self.payload.len(), Ordering::Relaxed);
     }
@@ -90,8 +90,8 @@ pub(super) struct SubscriberQueue {
     has_gap: Cell<bool>,
     /// A time no later than the subscriber's first subscription.
     pub(super) since: Mono,
-    /// The number of subscriptions that expect each kind of [`Traffic`].
-    expecting: [Cell<usize>; Traffic::ALL.len()],
+    /// The number of subscriptions that expect each kind of [`MessageKind`].
+    expecting: [Cell<usize>; MessageKind::ALL.len()],
     waker: RefCell<Option<Waker>>,
 }
 
@@ -158,7 +158,7 @@ impl SubscriberQueue {
             return delivery;
         }
         self.held.fetch_add(payload.len(), Ordering::Relaxed);
-        let held = HeldPayload { payload: payload.clone(), held_bytes: Arc::clone(&self.held) };
+        let held = UnsentPayload { payload: payload.clone(), held_bytes: Arc::clone(&self.held) };
         let message = Message { topic: topic.clone(), payload: Bytes::from_owner(held) };
         Delivery { message: Rc::new(message), pattern: delivery.pattern }
     }
@@ -198,7 +198,7 @@ impl SubscriberQueue {
 
     /// Records that the subscriber has subscribed to `topic` (+1) or unsubscribed from it (-1).
     pub(super) fn count(&self, topic: &Topic, change: isize) {
-        for (traffic, count) in Traffic::ALL.into_iter().zip(&self.expecting) {
+        for (traffic, count) in MessageKind::ALL.into_iter().zip(&self.expecting) {
             if traffic.reaches(topic) {
                 count.update(|count| count.strict_add_signed(change));
             }
@@ -206,7 +206,7 @@ impl SubscriberQueue {
     }
 
     /// Returns true if the subscriber is connected, and expects messages of the kind `traffic`.
-    pub(super) fn expects(&self, traffic: Traffic) -> bool {
+    pub(super) fn expects(&self, traffic: MessageKind) -> bool {
         !self.is_disconnected()
             && self.expecting.get(traffic as usize).is_some_and(|it| it.get() > 0)
     }

@@ -17,7 +17,7 @@ const QUEUED_BYTES_MAX: usize = 64 * 1024 * 1024;
 const REPORT_BYTES: usize = 128;
 
 /// One frame of per-topic subscriber counts from another member, encoded as `(topic | count)*`.
-struct Report {
+struct SubscriptionReport {
     from: NodeId,
     /// This report starts a complete list, and replaces all earlier subscriber counts from its
     /// sender.
@@ -28,12 +28,12 @@ struct Report {
 
 /// The reports of subscriber counts that have not been applied yet, in order of arrival.
 #[derive(Default)]
-pub(super) struct Reports {
-    queue: VecDeque<Report>,
+pub(super) struct PendingReports {
+    queue: VecDeque<SubscriptionReport>,
     bytes: usize,
 }
 
-impl Reports {
+impl PendingReports {
     /// Drops the queued reports from members for which `should_keep` returns false.
     pub(super) fn retain(&mut self, should_keep: impl Fn(NodeId) -> bool) {
         self.queue.retain(|report| should_keep(report.from));
@@ -81,7 +81,7 @@ impl Hub {
         // oldest reports now until the new report fits.
         while state.reports.bytes + bytes > QUEUED_BYTES_MAX && state.apply_next_count() {}
         state.reports.bytes += bytes;
-        let report = Report { from, is_first, counts: WireReader::new(counts), bytes };
+        let report = SubscriptionReport { from, is_first, counts: WireReader::new(counts), bytes };
         state.reports.queue.push_back(report);
     }
 

@@ -12,10 +12,10 @@ use super::{QUEUED_BYTES_MAX, other_members};
 
 /// What the receiver of a feed wants in return for an [`Ack`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
+pub(super) enum AckRequest {
     Nothing = 0,
     Position = 1,
-    /// A [`Position`], followed by all messages that are not acknowledged.
+    /// A [`SenderPosition`], followed by all messages that are not acknowledged.
     Resend = 2,
 }
 
@@ -33,12 +33,12 @@ pub(super) struct Ack {
     pub(super) detour: u64,
     /// The receiver knows that the feed is closed, and has all its messages.
     pub(super) is_complete: bool,
-    pub(super) request: Request,
+    pub(super) request: AckRequest,
 }
 
 /// A sender's progress in its feed, as it concerns one receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct SenderPosition {
     pub(super) feed: u64,
     /// The sender will not send any message with a lower number.
     pub(super) first: u64,
@@ -54,21 +54,26 @@ pub(super) struct Position {
 
 /// The body of a [`Frame::FeedControl`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Control {
+pub(super) enum ControlMessage {
     Ack(Ack),
-    Position(Position),
+    Position(SenderPosition),
 }
 
-impl Control {
+impl ControlMessage {
     fn encode(self) -> Bytes {
         let optional = |number: Option<u64>| number.map_or(0, |it| it.saturating_add(1));
         let numbers = match self {
             Self::Ack(Ack { feed, next, uptime_ms, detour, is_complete, request }) => {
                 [1, feed, next, uptime_ms, detour, is_complete.into(), request as u64]
             }
-            Self::Position(Position { feed, first, skipped_age_ms, sent, restart_age_ms, end }) => {
-                [2, feed, first, skipped_age_ms, sent, optional(restart_age_ms), optional(end)]
-            }
+            Self::Position(SenderPosition {
+                feed,
+                first,
+                skipped_age_ms,
+                sent,
+                restart_age_ms,
+                end,
+            }) => [2, feed, first, skipped_age_ms, sent, optional(restart_age_ms), optional(end)],
         };
         let mut out = Vec::new();
         numbers.into_iter().for_each(|number| put_varint(&mut out, number));
@@ -85,13 +90,13 @@ impl Control {
                 detour: reader.varint()?,
                 is_complete: reader.bool()?,
                 request: match reader.varint()? {
-                    0 => Request::Nothing,
-                    1 => Request::Position,
-                    2 => Request::Resend,
+                    0 => AckRequest::Nothing,
+                    1 => AckRequest::Position,
+                    2 => AckRequest::Resend,
                     tag => return Err(DecodeError::Tag(tag)),
                 },
             })),
-            2 => Ok(Self::Position(Position {
+            2 => Ok(Self::Position(SenderPosition {
                 feed: reader.varint()?,
                 first: reader.varint()?,
                 skipped_age_ms: reader.varint()?,
@@ -135,12 +140,13 @@ mod tests {
 
     #[test]
     fn acknowledgements_and_positions_come_back_as_they_were_sent() {
-        let (feed, request) = (u64::MAX, Request::Resend);
+        let (feed, request) = (u64::MAX, AckRequest::Resend);
         let ack = Ack { feed, next: 300, uptime_ms: 5, detour: 2, is_complete: true, request };
         let (restart_age_ms, end) = (None, Some(0));
-        let position = Position { feed, first: 1, skipped_age_ms: 9, sent: 4, restart_age_ms, end };
-        for control in [Control::Ack(ack), Control::Position(position)] {
-            assert_eq!(Control::decode(control.encode()), Ok(control));
+        let position =
+            SenderPosition { feed, first: 1, skipped_age_ms: 9, sent: 4, restart_age_ms, end };
+        for control in [ControlMessage::Ack(ack), ControlMessage::Position(position)] {
+            assert_eq!(ControlMessage::decode(control.encode()), Ok(control));
         }
     }
 }

@@ -9,7 +9,7 @@ use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
-use super::route::{Ack, Control, Position, Request};
+use super::route::{Ack, AckRequest, ControlMessage, SenderPosition};
 use super::{millis, other_members};
 
 /// How often a node with subscribers asks each member for its position, which reveals the loss of
@@ -28,7 +28,7 @@ pub(super) struct Gap {
 }
 
 #[derive(Debug, Default)]
-struct Source {
+struct PeerFeed {
     /// The ID of the member's feed, or 0 if none is known.
     feed: u64,
     next: u64,
@@ -44,30 +44,30 @@ struct Source {
     silence: Duration,
 }
 
-impl Source {
+impl PeerFeed {
     fn is_complete(&self) -> bool {
         self.end.is_some_and(|end| self.next >= end)
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Sources {
-    all: BTreeMap<NodeId, Source>,
+pub(super) struct PeerFeeds {
+    all: BTreeMap<NodeId, PeerFeed>,
     started_at: Mono,
     /// The last tick at which a member was too old for feeds. An earlier restart is no gap.
     pub(super) unnumbered_at: Mono,
 }
 
-impl Sources {
+impl PeerFeeds {
     pub(super) fn new(now: Mono) -> Self {
         Self { started_at: now, ..Self::default() }
     }
 
-    fn ack(&mut self, replica: &Replica, member: NodeId, request: Request) {
+    fn ack(&mut self, replica: &Replica, member: NodeId, request: AckRequest) {
         let now = replica.now();
         let source = self.all.entry(member).or_default();
         source.acked = source.next;
-        if request != Request::Nothing {
+        if request != AckRequest::Nothing {
             source.detour += u64::from(std::mem::replace(&mut source.is_unanswered, true));
             source.requested_at = Some(now);
         }
@@ -79,12 +79,12 @@ impl Sources {
             is_complete: source.is_complete(),
             request,
         };
-        Control::Ack(ack).send(replica, member, source.detour);
+        ControlMessage::Ack(ack).send(replica, member, source.detour);
     }
 
     /// Asks `member` for its position.
     pub(super) fn poll(&mut self, replica: &Replica, member: NodeId) {
-        self.ack(replica, member, Request::Position);
+        self.ack(replica, member, AckRequest::Position);
     }
 
     fn request_resend(&mut self, replica: &Replica, member: NodeId) {
@@ -93,7 +93,7 @@ impl Sources {
             source.resend_requested_at.is_some_and(|at| now.since(at) < RESEND_INTERVAL);
         if !source.has_gap {
             source.resend_requested_at = Some(now);
-            self.ack(replica, member, Request::Resend);
+            self.ack(replica, member, AckRequest::Resend);
         }
     }
 
@@ -137,7 +137,7 @@ impl Sources {
         &mut self,
         replica: &Replica,
         member: NodeId,
-        position: Position,
+        position: SenderPosition,
     ) -> Option<Gap> {
         let now = replica.boottime();
         let ago = |age_ms| Mono(now.0.saturating_sub(Duration::from_millis(age_ms)));
@@ -148,7 +148,8 @@ impl Sources {
                 0 => position.restart_age_ms.map(ago).filter(|at| *at > self.unnumbered_at),
                 _ => (!source.is_complete()).then_some(now),
             };
-            *source = Source { feed: position.feed, detour: source.detour, ..Source::default() };
+            *source =
+                PeerFeed { feed: position.feed, detour: source.detour, ..PeerFeed::default() };
         }
         if position.first > source.next {
             source.next = position.first;
@@ -161,7 +162,7 @@ impl Sources {
         if position.sent > source.next {
             self.request_resend(replica, member);
         } else if source.is_complete() {
-            self.ack(replica, member, Request::Nothing);
+            self.ack(replica, member, AckRequest::Nothing);
         }
         until.map(|until| Gap { member, until })
     }
@@ -183,7 +184,7 @@ impl Sources {
             } else if has_subscribers && is_poll_due {
                 self.poll(replica, member);
             } else if source.acked < source.next {
-                self.ack(replica, member, Request::Nothing);
+                self.ack(replica, member, AckRequest::Nothing);
             }
         }
         gap
@@ -193,7 +194,7 @@ impl Sources {
     pub(super) fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) -> bool {
         let removed = self.all.extract_if(.., |node, _| !is_member(*node));
         let may_miss =
-            |it: &Source| !it.is_complete() && (it.feed != 0 || it.silence >= SILENCE_MAX);
+            |it: &PeerFeed| !it.is_complete() && (it.feed != 0 || it.silence >= SILENCE_MAX);
         removed.filter(|(_, source)| may_miss(source)).count() > 0
     }
 }

@@ -12,9 +12,9 @@ const CHUNK_ROWS_MAX: usize = 128;
 
 /// A topic (a channel or a pattern) and its number of subscribers, which is never 0.
 #[derive(Clone, Debug)]
-pub(super) struct Row {
+pub(super) struct TopicCount {
     pub(super) topic: Topic,
-    /// The length of [`Row::prefix`].
+    /// The length of [`TopicCount::prefix`].
     prefix_bytes: usize,
     pub(super) count: usize,
 }
@@ -26,7 +26,7 @@ fn key(kind: TopicKind, name: &[u8]) -> Key<'_> {
     (kind, if kind == TopicKind::Pattern { glob::literal_prefix(name) } else { name }, name)
 }
 
-impl Row {
+impl TopicCount {
     /// Returns the literal prefix that all channels matching this topic start with.
     pub(super) fn prefix(&self) -> &[u8] {
         self.topic.name.get(..self.prefix_bytes).unwrap_or_default()
@@ -43,28 +43,28 @@ impl Row {
 
 /// Per-topic subscriber counts, sorted and stored in copy-on-write chunks. No chunk is empty.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Table(Arc<Vec<Arc<Vec<Row>>>>);
+pub(super) struct TopicTable(Arc<Vec<Arc<Vec<TopicCount>>>>);
 
-impl Table {
+impl TopicTable {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the position (chunk, row) just after the rows for which `is_before` is true. At a
     /// chunk boundary, the result is the end of one chunk rather than the start of the next.
-    fn position(&self, is_before: impl Fn(&Row) -> bool) -> (usize, usize) {
+    fn position(&self, is_before: impl Fn(&TopicCount) -> bool) -> (usize, usize) {
         let chunk = self.0.partition_point(|rows| rows.first().is_some_and(&is_before));
         let chunk = chunk.saturating_sub(1);
         (chunk, self.0.get(chunk).map_or(0, |rows| rows.partition_point(&is_before)))
     }
 
-    fn rows_from(&self, (chunk, at): (usize, usize)) -> impl Iterator<Item = &Row> {
+    fn rows_from(&self, (chunk, at): (usize, usize)) -> impl Iterator<Item = &TopicCount> {
         let first = self.0.get(chunk).and_then(|rows| rows.get(at..)).unwrap_or_default();
         let later = self.0.get(chunk + 1..).unwrap_or_default();
         first.iter().chain(later.iter().flat_map(|rows| rows.iter()))
     }
 
-    fn row_before(&self, (chunk, at): (usize, usize)) -> Option<&Row> {
+    fn row_before(&self, (chunk, at): (usize, usize)) -> Option<&TopicCount> {
         self.0.get(chunk)?.get(at.checked_sub(1)?)
     }
 
@@ -76,14 +76,18 @@ impl Table {
     }
 
     /// Returns the rows that sort after `topic`, or all rows if `topic` is `None`.
-    pub(super) fn after(&self, topic: Option<&Topic>) -> impl Iterator<Item = &Row> {
+    pub(super) fn after(&self, topic: Option<&Topic>) -> impl Iterator<Item = &TopicCount> {
         let key = topic.map(|topic| key(topic.kind, &topic.name));
         self.rows_from(self.position(|row| Some(row.key()) <= key))
     }
 
     /// Returns the rows of `kind` whose literal prefix begins with `start`. Rows whose prefix
     /// equals `start` come first.
-    pub(super) fn with_prefix(&self, kind: TopicKind, start: &[u8]) -> impl Iterator<Item = &Row> {
+    pub(super) fn with_prefix(
+        &self,
+        kind: TopicKind,
+        start: &[u8],
+    ) -> impl Iterator<Item = &TopicCount> {
         let rows =
             self.rows_from(self.position(|row| (row.topic.kind, row.prefix()) < (kind, start)));
         rows.take_while(move |row| row.topic.kind == kind && row.prefix().starts_with(start))
@@ -95,7 +99,7 @@ impl Table {
             self.position(|row| (row.topic.kind, row.prefix()) <= (TopicKind::Pattern, name));
         self.row_before(position)
             .filter(|row| row.topic.kind == TopicKind::Pattern)
-            .map(Row::prefix)
+            .map(TopicCount::prefix)
     }
 
     /// Sets the subscriber count of `topic`. A count of 0 removes the topic.
@@ -112,7 +116,7 @@ impl Table {
         }
         let Some(rows) = chunks.get_mut(chunk).map(Arc::make_mut) else { return };
         if !is_known {
-            rows.insert(at, Row { topic: topic.clone(), prefix_bytes: key.1.len(), count });
+            rows.insert(at, TopicCount { topic: topic.clone(), prefix_bytes: key.1.len(), count });
         } else if count > 0
             && let Some(row) = rows.get_mut(at - 1)
         {
@@ -140,7 +144,7 @@ impl Table {
 }
 
 /// Merges a chunk with the next one if both are small, so that small chunks do not accumulate.
-fn merge(chunks: &mut Vec<Arc<Vec<Row>>>, chunk: usize) {
+fn merge(chunks: &mut Vec<Arc<Vec<TopicCount>>>, chunk: usize) {
     if let Some([first, second]) = chunks.get_mut(chunk..chunk + 2)
         && first.len() + second.len() <= CHUNK_ROWS_MAX / 2
     {
@@ -155,14 +159,14 @@ mod tests {
 
     use super::*;
 
-    fn contents(table: &Table) -> BTreeMap<Topic, usize> {
+    fn contents(table: &TopicTable) -> BTreeMap<Topic, usize> {
         table.after(None).map(|row| (row.topic.clone(), row.count)).collect()
     }
 
     #[test]
     fn a_table_behaves_like_a_map_and_its_clones_are_unaffected_by_changes() {
         let kinds = [TopicKind::Channel, TopicKind::Pattern, TopicKind::ShardChannel];
-        let mut table = Table::default();
+        let mut table = TopicTable::default();
         let mut map = BTreeMap::new();
         let mut copies = Vec::new();
         for step in 0..12_000_usize {

@@ -339,7 +339,7 @@ fn remote_messages_are_delivered_over_several_iterations() {
     let mut all: Vec<_> = (0..1000).map(|_| hub.new_subscriber()).collect();
     all.iter_mut().for_each(|one| one.subscribe(&[channel("a")]).unwrap());
     for at in 0..40 {
-        hub.enqueue([message("a", at.to_string())], Traffic::Published);
+        hub.enqueue([message("a", at.to_string())], MessageKind::Published);
     }
     assert!(hub.run_iteration());
     let first = received(&mut all[0]);
@@ -416,7 +416,7 @@ fn a_long_search_runs_on_a_worker_and_later_messages_wait_behind_it() {
         let quick = Message { topic: topic(TopicKind::ShardChannel, "quick"), payload: "2".into() };
         let first = hub.start_publish(message(&name, "1"));
         let second = hub.start_publish(quick);
-        hub.enqueue([message(&name, "3")], Traffic::Published);
+        hub.enqueue([message(&name, "3")], MessageKind::Published);
         assert!(
             !hub.run_iteration() && received(&mut one).is_empty(),
             "nothing is done without the lane"

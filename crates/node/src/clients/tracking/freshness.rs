@@ -22,7 +22,7 @@ const READS_PER_TIMEOUT: u32 = 2;
 
 /// Checks with periodic linearizable reads that this node is up to date. It uses a clock that keeps
 /// running while the host is suspended.
-pub(super) struct Freshness {
+pub(super) struct StalenessProbe {
     session: SharedSession,
     /// When the latest probe read started.
     probed_at: Mono,
@@ -30,7 +30,7 @@ pub(super) struct Freshness {
     confirmed_at: Mono,
 }
 
-impl Freshness {
+impl StalenessProbe {
     /// The node initially counts as up to date, because clients have cached nothing yet. The first
     /// probe read therefore has as much time to succeed as later ones.
     pub(super) fn new(replica: &Replica) -> Self {

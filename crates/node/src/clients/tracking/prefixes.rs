@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_api::tracking::Invalidation;
 
-use super::{ClientId, LimitExceeded, StepCounter};
+use super::{ClientId, LimitExceeded, WorkCounter};
 
 /// The memory overhead of each prefix that a connection tracks, excluding the prefix itself.
 const PREFIX_BYTES: usize = 256;
@@ -16,7 +16,7 @@ const STEP_BYTES: usize = 256;
 /// The keys that one log entry has changed, grouped by tracked prefix. A key maps to a `NOLOOP`
 /// client if that client was its only writer.
 #[derive(Default)]
-pub(super) struct Matches(BTreeMap<Bytes, BTreeMap<Bytes, Option<ClientId>>>);
+pub(super) struct KeysByPrefix(BTreeMap<Bytes, BTreeMap<Bytes, Option<ClientId>>>);
 
 /// The key prefixes that this node's connections track in broadcast mode.
 #[derive(Default)]
@@ -64,8 +64,8 @@ impl Prefixes {
         &self,
         key: &[u8],
         author: Option<ClientId>,
-        matches: &mut Matches,
-        steps: &mut StepCounter,
+        matches: &mut KeysByPrefix,
+        steps: &mut WorkCounter,
     ) -> Result<(), LimitExceeded> {
         let mut name = None;
         for start in self.lengths.keys().map_while(|length| key.get(..*length)) {
@@ -87,8 +87,8 @@ impl Prefixes {
     /// has written.
     pub(super) fn deliver(
         &self,
-        matches: Matches,
-        steps: &mut StepCounter,
+        matches: KeysByPrefix,
+        steps: &mut WorkCounter,
         send: impl Fn(&[ClientId], &Invalidation),
     ) -> Result<(), LimitExceeded> {
         for (prefix, keys) in matches.0 {

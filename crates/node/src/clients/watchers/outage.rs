@@ -11,13 +11,13 @@ use quorate_replica::Replica;
 const UNREACHABLE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
-pub(crate) struct Outage {
+pub(crate) struct OutageDetector {
     /// The number of outages since this node started.
     count: u64,
     is_active: bool,
 }
 
-impl Outage {
+impl OutageDetector {
     /// Returns the sequence number of the ongoing outage, if there is one.
     pub(crate) fn current(&self) -> Option<u64> {
         self.is_active.then_some(self.count)

@@ -43,7 +43,7 @@ pub(super) fn bytes_of(event: &Event) -> usize {
     EVENT_BYTES + pairs.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>()
 }
 
-pub(super) struct Page {
+pub(super) struct HistoryPage {
     pub(super) interval: Interval,
     /// The first revision that the page covers.
     pub(super) from: i64,
@@ -56,7 +56,7 @@ pub(super) struct Page {
     by_key: Vec<usize>,
 }
 
-impl Page {
+impl HistoryPage {
     pub(super) fn new(interval: Interval, from: i64, through: i64, events: Vec<Event>) -> Self {
         let bytes = size_of::<Self>() + events.iter().map(bytes_of).sum::<usize>();
         let share = |event| SharedEvent { full: Arc::new(event), without_prev_kv: OnceLock::new() };

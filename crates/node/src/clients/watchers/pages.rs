@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_env::Mono;
 
 use super::interval::Interval;
-use super::page::Page;
+use super::page::HistoryPage;
 
 /// The memory limit that applies to recent pages and to catch-up pages separately. The newest page
 /// of each kind stays cached, whatever its size.
@@ -24,12 +24,18 @@ const FREED_EVENTS_MAX: usize = 1024;
 /// Cached pages with their insertion times, oldest first.
 #[derive(Default)]
 struct Queue {
-    pages: VecDeque<(Mono, Page)>,
+    pages: VecDeque<(Mono, HistoryPage)>,
     bytes: usize,
 }
 
 impl Queue {
-    fn push(&mut self, page: Page, now: Mono, pages_max: usize, garbage: &mut Vec<Page>) {
+    fn push(
+        &mut self,
+        page: HistoryPage,
+        now: Mono,
+        pages_max: usize,
+        garbage: &mut Vec<HistoryPage>,
+    ) {
         self.bytes += page.bytes;
         self.pages.push_back((now, page));
         while self.pages.len() > pages_max || (self.pages.len() > 1 && self.bytes > BYTES_MAX) {
@@ -37,7 +43,7 @@ impl Queue {
         }
     }
 
-    fn pop(&mut self, garbage: &mut Vec<Page>) {
+    fn pop(&mut self, garbage: &mut Vec<HistoryPage>) {
         let Some((_, page)) = self.pages.pop_front() else { return };
         assert!(self.bytes >= page.bytes, "the total includes every cached page");
         self.bytes -= page.bytes;
@@ -48,31 +54,31 @@ impl Queue {
 }
 
 #[derive(Default)]
-pub(super) struct Pages {
+pub(super) struct PageCache {
     /// Pages with the latest changes of all keys, in revision order.
     recent: Queue,
     /// Pages that were read for watchers that are behind.
     catch_up: Queue,
     /// Large evicted pages that are waiting to be freed off the event loop.
-    pub(super) garbage: Vec<Page>,
+    pub(super) garbage: Vec<HistoryPage>,
 }
 
-impl Pages {
-    pub(super) fn add_recent(&mut self, page: Page, now: Mono) {
+impl PageCache {
+    pub(super) fn add_recent(&mut self, page: HistoryPage, now: Mono) {
         self.recent.push(page, now, usize::MAX, &mut self.garbage);
     }
 
-    pub(super) fn add_catch_up(&mut self, page: Page, now: Mono) {
+    pub(super) fn add_catch_up(&mut self, page: HistoryPage, now: Mono) {
         self.catch_up.push(page, now, CATCH_UP_PAGES_MAX, &mut self.garbage);
     }
 
-    /// Returns the page that was last added with [`Pages::add_recent`].
-    pub(super) fn newest(&self) -> Option<&Page> {
+    /// Returns the page that was last added with [`PageCache::add_recent`].
+    pub(super) fn newest(&self) -> Option<&HistoryPage> {
         self.recent.pages.back().map(|(_, page)| page)
     }
 
     /// Returns a cached page that covers `revision` for all keys in `interval`.
-    pub(super) fn find(&self, interval: &Interval, revision: i64) -> Option<&Page> {
+    pub(super) fn find(&self, interval: &Interval, revision: i64) -> Option<&HistoryPage> {
         let at = self.recent.pages.partition_point(|(_, page)| page.through < revision);
         let pages = self.recent.pages.get(at).into_iter().chain(&self.catch_up.pages);
         pages.map(|(_, page)| page).find(|page| page.covers(interval, revision))
@@ -81,7 +87,8 @@ impl Pages {
     /// Evicts old pages. A page with revisions after `head` stays, because those revisions have not
     /// been dispatched to the watchers yet.
     pub(super) fn expire(&mut self, now: Mono, head: i64) {
-        let is_old = |(at, page): &(Mono, Page)| now.since(*at) > AGE_MAX && page.through <= head;
+        let is_old =
+            |(at, page): &(Mono, HistoryPage)| now.since(*at) > AGE_MAX && page.through <= head;
         for queue in [&mut self.recent, &mut self.catch_up] {
             while queue.pages.front().is_some_and(is_old) {
                 queue.pop(&mut self.garbage);

@@ -10,7 +10,7 @@ use quorate_replica::Replica;
 use tokio::sync::oneshot;
 
 use super::interval::Interval;
-use super::page::Page;
+use super::page::HistoryPage;
 use crate::context::internal_session::InternalSession;
 
 /// The target number of events in a page of history. A page can be larger, because a revision is
@@ -28,15 +28,15 @@ pub(super) struct RejectedRead {
 }
 
 #[derive(Default)]
-pub(super) struct Reader {
+pub(super) struct HistoryReader {
     session: InternalSession<(Interval, i64)>,
-    pending_page: Option<oneshot::Receiver<Result<Page, RejectedRead>>>,
+    pending_page: Option<oneshot::Receiver<Result<HistoryPage, RejectedRead>>>,
     lane: Option<Box<dyn Lane>>,
     /// The node could not execute the last history read, so no read starts until the next tick.
     pub(super) is_backing_off: bool,
 }
 
-impl Reader {
+impl HistoryReader {
     pub(super) fn is_idle(&self) -> bool {
         self.session.is_idle() && self.pending_page.is_none() && !self.is_backing_off
     }
@@ -55,7 +55,7 @@ impl Reader {
         replica: &mut Replica,
         tasks: &dyn Tasks,
         cx: &mut Context<'_>,
-    ) -> Option<Result<Page, RejectedRead>> {
+    ) -> Option<Result<HistoryPage, RejectedRead>> {
         match self.session.take(replica) {
             None => {}
             Some((Err(error), _)) => {
@@ -90,9 +90,11 @@ fn event_count(reply: &Reply) -> usize {
         .sum()
 }
 
-fn parse_page(reply: Reply, interval: Interval, from: i64) -> Result<Page, RejectedRead> {
+fn parse_page(reply: Reply, interval: Interval, from: i64) -> Result<HistoryPage, RejectedRead> {
     match Changes::parse(reply) {
-        Ok(changes) => Ok(Page::new(interval, from, changes.next_revision - 1, changes.events)),
+        Ok(changes) => {
+            Ok(HistoryPage::new(interval, from, changes.next_revision - 1, changes.events))
+        }
         Err(why) => Err(RejectedRead { interval, from, why }),
     }
 }

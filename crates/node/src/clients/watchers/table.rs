@@ -37,7 +37,7 @@ pub(crate) use self::delivery::PollResult;
 use self::dispatch::Backlog;
 use super::index::Index;
 use super::interval::Interval;
-use super::pages::Pages;
+use super::pages::PageCache;
 
 /// A watcher without events gets this many progress notifications per history retention period,
 /// even if it has not requested them. A client resumes from the last revision that it has received,
@@ -59,12 +59,12 @@ pub(crate) type StreamId = u64;
 type WatcherKey = (StreamId, WatchId);
 /// The result of the linearizable read that new watchers wait for: the current revision, or the
 /// reason why the read was rejected. Empty until the read completes.
-pub(super) type Barrier = Rc<OnceCell<Result<i64, String>>>;
+pub(super) type BarrierResult = Rc<OnceCell<Result<i64, String>>>;
 
 enum State {
     /// The watcher's `Created` notification has not been sent yet. A watcher without a start
     /// revision first waits for the read barrier.
-    Starting(Option<Barrier>),
+    Starting(Option<BarrierResult>),
     /// The watcher may have a pending notification. Its stream checks for one when it is polled.
     Due,
     /// The watcher has received all of its events up to the last dispatched revision. Its `next`
@@ -158,8 +158,8 @@ pub(crate) struct Table {
     /// events.
     progress_interval: Duration,
     /// The read barrier shared by the watchers created since the last call of `take_barrier`.
-    next_barrier: Option<Barrier>,
-    pub(super) pages: Pages,
+    next_barrier: Option<BarrierResult>,
+    pub(super) pages: PageCache,
     revisions: Revisions,
     /// The last dispatched revision. Every idle watcher has received all of its events up to this
     /// revision, and no watcher receives later events yet.
@@ -384,11 +384,15 @@ impl Table {
 
     /// Takes the read barrier that new watchers are waiting for. The barrier's linearizable read
     /// must start after this call.
-    pub(super) fn take_barrier(&mut self) -> Option<Barrier> {
+    pub(super) fn take_barrier(&mut self) -> Option<BarrierResult> {
         self.next_barrier.take()
     }
 
-    pub(super) fn complete_barrier(&mut self, barrier: &Barrier, revision: Result<i64, String>) {
+    pub(super) fn complete_barrier(
+        &mut self,
+        barrier: &BarrierResult,
+        revision: Result<i64, String>,
+    ) {
         assert!(barrier.get().is_none(), "a read barrier completes only once");
         barrier.get_or_init(|| revision);
         self.wake_waiting_streams();

@@ -22,7 +22,7 @@ use quorate_replica::divergence::FRESH;
 use super::{FORMAT, REPORT_INTERVAL};
 use crate::cluster::health::gossip_interval::GossipInterval;
 use crate::cluster::membership::stalls::StallDetector;
-use crate::cluster::reports::{Row, Table};
+use crate::cluster::reports::{ShardStatusRow, StatusTable};
 use crate::context::local::LocalNode;
 
 /// The location that a node reports if it makes scheduled backups but has no archive.
@@ -45,7 +45,7 @@ enum CoverageGap {
 
 /// Tracks which nodes have backup settings, to detect groups that no node backs up or archives.
 #[derive(Debug, Default)]
-pub(crate) struct Coverage {
+pub(crate) struct CoverageTracker {
     /// For each member with a backup schedule: the time of its last report, and the hash of its
     /// archive location.
     locations: BTreeMap<NodeId, (Mono, u64)>,
@@ -61,7 +61,7 @@ pub(crate) struct Coverage {
     next_check: Mono,
 }
 
-impl Coverage {
+impl CoverageTracker {
     pub(super) fn record(&mut self, node: NodeId, location: u64, now: Mono) {
         self.locations.insert(node, (now, location));
     }
@@ -76,7 +76,7 @@ impl Coverage {
         local: &LocalNode,
         replica: &Replica,
         gossip_interval: &GossipInterval,
-        table: &Table,
+        table: &StatusTable,
         stalls: &StallDetector,
     ) {
         let now = replica.now();
@@ -110,7 +110,7 @@ impl Coverage {
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        table: &Table,
+        table: &StatusTable,
         stalls: &StallDetector,
     ) -> Vec<CoverageGap> {
         let history = local.backup_history(replica);
@@ -126,7 +126,7 @@ impl Coverage {
         }
         // A shard without a leader accepts no writes, and has an alarm of its own.
         let is_unarchived =
-            |row: &Row| {
+            |row: &ShardStatusRow| {
                 row.status.leader != 0
                     && !row.status.members.iter().any(|it| {
                         self.is_archiver(replica, &it.id) && !row.stalled.contains(&it.id)

@@ -24,14 +24,14 @@ const MARKS_MAX: usize = 4096;
 
 /// An applied log index at which an archive file can end, with the state's digest at that index.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CutPoint {
+pub(crate) struct FileBoundary {
     pub(crate) index: Index,
     pub(crate) digest: u64,
     pub(crate) timestamp_ms: u64,
     recorded_at: Mono,
 }
 
-impl CutPoint {
+impl FileBoundary {
     fn of(replica: &Replica) -> Self {
         let index = replica.applied();
         let keyspace = replica.keyspace();
@@ -53,9 +53,9 @@ pub(super) fn bytes_between(replica: &Replica, after: Index, last: Index) -> u64
 
 /// The positions among the unarchived entries at which an archive file can end, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct CutPoints(VecDeque<CutPoint>);
+pub(crate) struct FileBoundaries(VecDeque<FileBoundary>);
 
-impl CutPoints {
+impl FileBoundaries {
     /// Discards the marks up to the index `settled`, and records a mark at the applied index if one
     /// is due. Called on every tick.
     pub(super) fn record(&mut self, replica: &Replica, settled: Index) {
@@ -73,7 +73,7 @@ impl CutPoints {
             self.thin_out(|after| bytes_between(replica, after, applied));
             assert!(self.0.len() < MARKS_MAX, "thinning must make space for the new mark");
         }
-        self.0.push_back(CutPoint::of(replica));
+        self.0.push_back(FileBoundary::of(replica));
     }
 
     /// Discards marks so that the remaining ones are evenly spaced in the log. Repeatedly
@@ -101,11 +101,11 @@ impl CutPoints {
 
     /// Chooses where to end an archive file that starts after the index `after`. Returns `None` if
     /// no later entry has been applied.
-    pub(crate) fn end_of_file(&self, replica: &Replica, after: Index) -> Option<CutPoint> {
-        let all = self.0.iter().copied().chain([CutPoint::of(replica)]);
+    pub(crate) fn end_of_file(&self, replica: &Replica, after: Index) -> Option<FileBoundary> {
+        let all = self.0.iter().copied().chain([FileBoundary::of(replica)]);
         let mut later = all.filter(|mark| mark.index > after);
         let first = later.next()?;
-        let fits = |mark: &CutPoint| bytes_between(replica, after, mark.index) <= FILE_BYTES;
+        let fits = |mark: &FileBoundary| bytes_between(replica, after, mark.index) <= FILE_BYTES;
         Some(later.take_while(fits).last().unwrap_or(first))
     }
 }
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn marks_stay_close_enough_to_limit_file_size_after_a_day_without_uploads() {
-        let mut marks = CutPoints::default();
+        let mut marks = FileBoundaries::default();
         let bytes_each_second = 100_000;
         for second in 1..=86_400 {
             if marks.0.len() == MARKS_MAX {
@@ -125,7 +125,7 @@ mod tests {
             }
             let index = Index(second);
             let recorded_at = Mono::default();
-            marks.0.push_back(CutPoint { index, digest: 0, timestamp_ms: 0, recorded_at });
+            marks.0.push_back(FileBoundary { index, digest: 0, timestamp_ms: 0, recorded_at });
         }
         let seconds = Vec::from_iter(marks.0.iter().map(|mark| mark.index.0));
         let widest = seconds.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();

@@ -44,7 +44,7 @@ impl Progress {
 
 /// Whether a member is currently uploading to the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Activity {
+pub(crate) enum UploadState {
     Idle = 0,
     Working = 1,
     /// The member's upload has failed or stalled, or the member has not received its group's data
@@ -58,7 +58,7 @@ pub(super) struct Report {
     pub(super) progress: Progress,
     /// The index just before the first log entry that the reporting member can archive.
     pub(super) log_base: u64,
-    pub(super) activity: Activity,
+    pub(super) activity: UploadState,
     pub(super) failure: Option<String>,
 }
 
@@ -92,9 +92,9 @@ impl Report {
             progress: Progress { reach, settled: from.varint()?, by: NodeId(from.varint()?) },
             log_base: from.varint()?,
             activity: match from.varint()? {
-                0 => Activity::Idle,
-                1 => Activity::Working,
-                _ => Activity::Unable,
+                0 => UploadState::Idle,
+                1 => UploadState::Working,
+                _ => UploadState::Unable,
             },
             failure: Some(from.text()?).filter(|text| !text.is_empty()),
         })
@@ -116,7 +116,7 @@ mod tests {
         let progress = progress(9, 5, 6);
         let failure = Some("x".to_owned());
         let report =
-            Report { location: 8, progress, log_base: 7, activity: Activity::Unable, failure };
+            Report { location: 8, progress, log_base: 7, activity: UploadState::Unable, failure };
         let bytes = [8, 1, 9, 3, 4, 5, 9, 6, 7, 2, 1, b'x'];
         assert_eq!(report.encode(), bytes[..]);
         assert_eq!(Report::decode([&bytes[..], b"later"].concat().into()), Ok(report));

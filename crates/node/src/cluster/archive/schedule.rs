@@ -7,8 +7,8 @@ use quorate_consensus::{Index, NodeId};
 use quorate_replica::Replica;
 
 use super::marks::{FILE_BYTES, bytes_between};
-use super::report::Activity;
-use super::{Archive, FORMAT, FailedAttempt, log_base, recorded_backup};
+use super::report::UploadState;
+use super::{ArchiveCoordinator, FORMAT, FailedAttempt, log_base, recorded_backup};
 use crate::context::local::LocalNode;
 
 /// Before starting an upload, a member waits this long for each member with a higher priority.
@@ -19,7 +19,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// this number.
 const RETENTION_DIVISOR: u64 = 4;
 
-impl Archive {
+impl ArchiveCoordinator {
     /// Returns true if the unarchived log is large enough to upload before the archive interval has
     /// elapsed, even if it contains no client writes.
     pub(crate) fn has_large_backlog(&self, replica: &Replica) -> bool {
@@ -62,7 +62,7 @@ impl Archive {
             || state.marks.age(now) >= interval
             || self.has_large_backlog(replica);
         let is_in_progress = self.last_progress_at.is_some()
-            || state.reports.values().any(|(_, report)| report.activity == Activity::Working);
+            || state.reports.values().any(|(_, report)| report.activity == UploadState::Working);
         let is_backing_off =
             state.failed.as_ref().is_some_and(|FailedAttempt { at, consecutive, .. }| {
                 let backoff = Duration::from_secs(1 << (consecutive - 1).min(8));
@@ -89,7 +89,7 @@ impl Archive {
         let key = |node: NodeId, activity, log_base: u64| {
             let is_leader = replica.leader() == Some(node);
             let was_last = self.state.progress.by == node;
-            (activity == Activity::Unable, log_base > needed, is_leader, !was_last, node)
+            (activity == UploadState::Unable, log_base > needed, is_leader, !was_last, node)
         };
         let own = key(replica.node(), self.activity(replica), log_base(replica));
         let others = self.state.reports.iter();

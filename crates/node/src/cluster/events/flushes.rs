@@ -10,7 +10,7 @@ use quorate_api::audit::{Category, Outcome, Record, printable};
 use quorate_api::limits::USER_NAME_BYTES_MAX;
 use quorate_api::{CommandId, EventKind, command};
 use quorate_env::Mono;
-use quorate_keyspace::Flush;
+use quorate_keyspace::FlushEvent;
 use quorate_replica::effects::AppliedFlush;
 
 /// The sustained rate limit for flush events is one per this interval.
@@ -70,7 +70,7 @@ impl FlushLimiter {
     }
 }
 
-pub(super) fn kind(flush: &Flush) -> EventKind {
+pub(super) fn kind(flush: &FlushEvent) -> EventKind {
     if flush.command == CommandId::Swapdb { EventKind::Swapped } else { EventKind::Flushed }
 }
 
@@ -86,7 +86,7 @@ pub(super) fn log_sender(flushed: &AppliedFlush) {
     tracing::info!(index, protocol, client, user, "a client of this node has sent {name}");
 }
 
-fn key_count(flush: &Flush) -> u64 {
+fn key_count(flush: &FlushEvent) -> u64 {
     flush.databases.iter().map(|(_, keys)| keys).sum()
 }
 
@@ -98,7 +98,7 @@ fn audit_record(AppliedFlush { index, flush, .. }: &AppliedFlush, shard: u16) ->
     record.with(format!("entry {}{log}: {}", index.0, describe(flush)))
 }
 
-pub(super) fn describe(flush: &Flush) -> String {
+pub(super) fn describe(flush: &FlushEvent) -> String {
     let counted = |keys: u64| format!("{keys} key{}", if keys == 1 { "" } else { "s" });
     let databases = flush.databases.iter();
     if flush.command == CommandId::Swapdb {
@@ -124,7 +124,7 @@ mod tests {
         let start = Mono(Duration::from_secs(5));
         for index in 1..=5000 {
             let databases = vec![(3, if index == 777 { 900 } else { 1 })];
-            let flush = Flush { command: CommandId::Flushdb, databases };
+            let flush = FlushEvent { command: CommandId::Flushdb, databases };
             flushes.add(AppliedFlush { index: Index(index), flush, sender: None }, 0);
             reported.extend(flushes.take_due(start));
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_api::shards::{ShardId, by_cause, name_groups, who_leads};
 use quorate_api::{CommandId, Event, EventKind};
-use quorate_keyspace::Flush;
+use quorate_keyspace::FlushEvent;
 use quorate_replica::Replica;
 use quorate_replica::effects::AppliedFlush;
 
@@ -30,7 +30,7 @@ enum Payload {
     /// A FLUSHALL, FLUSHDB or SWAPDB. `is_rate_limited` is true if the rate limit has suppressed
     /// smaller flushes in favour of this one.
     Flush {
-        flush: Flush,
+        flush: FlushEvent,
         is_rate_limited: bool,
     },
     Other {
@@ -164,7 +164,7 @@ pub(crate) fn merge_by_cause(
         for (db, removed) in parts().flat_map(|(_, flush, _)| &flush.databases) {
             *keys.entry(*db).or_default() += removed;
         }
-        let sum = Flush { command: wanted.0, databases: keys.into_iter().collect() };
+        let sum = FlushEvent { command: wanted.0, databases: keys.into_iter().collect() };
         let is_rate_limited = parts().any(|(_, _, is_rate_limited)| *is_rate_limited);
         let more = if is_rate_limited { "; smaller ones in a row are left out" } else { "" };
         let text = |place| format!("in {place}, {}{more}", flushes::describe(&sum));
@@ -175,7 +175,7 @@ pub(crate) fn merge_by_cause(
 
 /// Returns the flush command and the databases that it specifies (none for FLUSHALL). Flushes in
 /// different shards are merged if these are equal.
-fn target(flush: &Flush) -> (CommandId, Vec<u8>) {
+fn target(flush: &FlushEvent) -> (CommandId, Vec<u8>) {
     if flush.command == CommandId::Flushall {
         return (flush.command, Vec::new());
     }
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn shard_events_with_the_same_cause_are_merged_into_one() {
         let flush = |command, databases| Payload::Flush {
-            flush: Flush { command, databases },
+            flush: FlushEvent { command, databases },
             is_rate_limited: false,
         };
         let mut shard_events = Vec::new();

@@ -17,10 +17,10 @@ use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
-use crate::cluster::archive::{Archive, Coverage};
+use crate::cluster::archive::{ArchiveCoordinator, CoverageTracker};
 use crate::cluster::health::gossip::Gossip;
-use crate::cluster::health::isolation::Isolation;
-use crate::cluster::reports::Table;
+use crate::cluster::health::isolation::PartitionDetector;
+use crate::cluster::reports::StatusTable;
 use crate::cluster::status::backup_status;
 use crate::context::local::LocalNode;
 
@@ -113,9 +113,9 @@ pub(crate) struct Alarms {
 fn detect_conditions(
     local: &LocalNode,
     replica: &Replica,
-    isolation: &Isolation,
+    isolation: &PartitionDetector,
     backup: Option<&BackupStatus>,
-    coverage: &Coverage,
+    coverage: &CoverageTracker,
 ) -> AlarmKinds {
     let mut seen = replica.refusals();
     if replica.is_loading() {
@@ -218,9 +218,9 @@ impl Alarms {
         local: &LocalNode,
         replica: &Replica,
         gossip: &mut Gossip,
-        isolation: &Isolation,
-        archive: &Archive,
-        table: &Table,
+        isolation: &PartitionDetector,
+        archive: &ArchiveCoordinator,
+        table: &StatusTable,
     ) {
         let now = replica.now();
         // A node that has not joined a cluster raises no alarms. Its join status explains the
@@ -251,7 +251,7 @@ impl Alarms {
             self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
         }
         let details =
-            messages::Details { archive: &archive, coverage, obstacle, refusals: &refusals };
+            messages::MessageInputs { archive: &archive, coverage, obstacle, refusals: &refusals };
         self.raised.clear();
         for kind in AlarmKind::ALL {
             let (debounce, log_state) = self.kinds.entry(kind).or_default();

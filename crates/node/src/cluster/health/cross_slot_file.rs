@@ -23,7 +23,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const REFRESH_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(crate) struct CrossSlotFile {
+pub(crate) struct CrossSlotHistoryFile {
     /// The history that was most recently loaded from the file or submitted for writing.
     saved: CrossSlotHistory,
     /// True if the file may differ from `saved`, because reading or writing it failed.
@@ -34,7 +34,7 @@ pub(crate) struct CrossSlotFile {
     next_refresh: Mono,
 }
 
-impl CrossSlotFile {
+impl CrossSlotHistoryFile {
     /// Reads the history file and merges its content into `replica`. Blocks on disk I/O.
     pub(crate) fn load(&mut self, local: &LocalNode, replica: &Replica) {
         if !has_file(local) {

@@ -20,9 +20,9 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::disk_state::{DiskState, HANDOVER_INTERVAL};
 
-use self::degradation::Degradation;
+use self::degradation::SlowDiskDetector;
 use self::report::DiskReport;
-use crate::cluster::events::Events;
+use crate::cluster::events::EventLog;
 use crate::cluster::health::gossip::Gossip;
 use crate::cluster::membership::votes::has_caught_up;
 use crate::context::local::LocalNode;
@@ -74,7 +74,7 @@ pub(crate) struct DiskMonitor {
     worst: WorstReport,
     /// The disk was stalled or lacked space on the previous tick.
     was_urgent: bool,
-    degradation: Degradation,
+    degradation: SlowDiskDetector,
 }
 
 /// The lowest disk latency among the other reachable voters. Returns `None` on a learner, whose
@@ -138,7 +138,7 @@ impl DiskMonitor {
         local: &LocalNode,
         replica: &mut Replica,
         gossip: &mut Gossip,
-        events: &mut Events,
+        events: &mut EventLog,
     ) {
         let now = replica.now();
         // `measured` is the state of this node's disk. `target_worst` is the worst disk state that

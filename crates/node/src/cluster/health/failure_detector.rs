@@ -9,7 +9,7 @@ use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
-use crate::cluster::events::Events;
+use crate::cluster::events::EventLog;
 use crate::context::local::LocalNode;
 
 /// How long a member must be unreachable before this node emits an event. A normal restart is
@@ -44,7 +44,7 @@ impl FailureDetector {
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        events: &mut Events,
+        events: &mut EventLog,
     ) -> bool {
         let mut has_changed = false;
         let now = replica.now();

@@ -80,11 +80,11 @@ impl GossipInterval {
 
 /// The leader's announcements of unreachable learners.
 #[derive(Debug, Default)]
-pub(crate) struct Announcer {
+pub(crate) struct OutageAnnouncer {
     next: Mono,
 }
 
-impl Announcer {
+impl OutageAnnouncer {
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
         if !is_sharded(local, replica) || replica.now() < self.next {
             return;

@@ -14,7 +14,7 @@ use crate::cluster::health::catching_up::LagTracker;
 const REPEAT_TIMEOUTS: u32 = 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct Isolation {
+pub(crate) struct PartitionDetector {
     is_cut_off: bool,
     last_leader: Option<NodeId>,
     /// How many times this node has seen a new leader, or regained a leader after being cut off.
@@ -29,7 +29,7 @@ fn can_serve_clients(replica: &Replica) -> bool {
     !replica.is_closed_to_clients() && replica.is_connected_to_leader()
 }
 
-impl Isolation {
+impl PartitionDetector {
     pub(crate) fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }

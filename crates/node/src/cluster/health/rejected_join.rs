@@ -6,7 +6,7 @@ use quorate_api::AdminReply;
 use quorate_consensus::Term;
 use quorate_env::Mono;
 
-use crate::context::outcome::Outcome;
+use crate::context::outcome::AdminResult;
 use crate::context::rejection::PeerRejection;
 
 /// How long a rejection is reported. A node that still waits to join renews it with each retry.
@@ -25,7 +25,7 @@ pub(crate) struct RejectedJoin(Option<Rejection>);
 
 impl RejectedJoin {
     /// Records the outcome of a join request from the node `name`.
-    pub(crate) fn record(&mut self, name: String, outcome: &Outcome, term: Term, now: Mono) {
+    pub(crate) fn record(&mut self, name: String, outcome: &AdminResult, term: Term, now: Mono) {
         match outcome {
             // This rejection is how a member normally learns of its removal.
             Ok(AdminReply::Refused(reason))

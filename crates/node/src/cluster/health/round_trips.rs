@@ -17,12 +17,12 @@ use super::gossip_interval::GossipInterval;
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(crate) struct RoundTrips {
+pub(crate) struct RttMonitor {
     pub(crate) by_member: BTreeMap<NodeId, Histogram>,
     next_ping: Mono,
 }
 
-impl RoundTrips {
+impl RttMonitor {
     /// Pings the other members if the next measurement is due.
     pub(crate) fn on_tick(&mut self, replica: &Replica, gossip_interval: &GossipInterval) {
         let now = replica.now();

@@ -49,7 +49,7 @@ const WAY_OUT: &str = "Choose one cluster to keep. Stop all nodes outside that c
 
 /// The reason why a member rejects all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
+enum FencingReason {
     /// The node is the only member, but `bootstrap-expect` specifies this many initial members.
     ExpectsMembers(usize),
     /// The node is the only member, and has found another cluster at a seed address.
@@ -65,7 +65,7 @@ enum Cause {
 /// Tracks other clusters that this node has detected, and decides whether the node may serve
 /// clients.
 #[derive(Debug, Default)]
-pub(crate) struct SplitBrain {
+pub(crate) struct SplitBrainGuard {
     /// The cluster ID and node name at each seed address that belongs to another cluster.
     foreign_seeds: BTreeMap<String, (ClusterId, String)>,
     /// Nodes from other clusters that have connected to this node, expecting one of their own
@@ -74,7 +74,7 @@ pub(crate) struct SplitBrain {
     callers: BTreeMap<String, ((ClusterId, String), Mono)>,
     /// True if the node started as the only member, and has not probed its seed addresses yet.
     needs_first_probe: bool,
-    cause: Option<Cause>,
+    cause: Option<FencingReason>,
     is_cause_logged: bool,
     /// On a shard member: the reason why the root group's member on this node rejects clients.
     root_reason: Option<String>,
@@ -88,7 +88,7 @@ fn is_sole_member(replica: &Replica) -> bool {
     members.iter().map(|(node, _)| node).eq([own]) && replica.leader().is_none_or(|it| it == own)
 }
 
-impl SplitBrain {
+impl SplitBrainGuard {
     /// Records the response to a probe of the seed `addr`, and warns if the responder is in another
     /// cluster.
     pub(crate) fn record_probe(
@@ -175,9 +175,9 @@ impl SplitBrain {
         (!named.is_empty()).then(|| named.join(", "))
     }
 
-    fn cause(&self, local: &LocalNode, replica: &Replica) -> Option<Cause> {
+    fn cause(&self, local: &LocalNode, replica: &Replica) -> Option<FencingReason> {
         if let Some(by) = local.identity.taken_over_by {
-            return Some(Cause::TakenOver(by));
+            return Some(FencingReason::TakenOver(by));
         }
         let is_trusted = |addr: &String| {
             local.config.secret.is_required()
@@ -188,11 +188,11 @@ impl SplitBrain {
         match local.config.entrance {
             _ if !is_sole_member(replica) || !replica.old_clusters().is_empty() => None,
             JoinMode::Expect(nodes @ 2..) if !replica.members().has_leavers() => {
-                Some(Cause::ExpectsMembers(nodes))
+                Some(FencingReason::ExpectsMembers(nodes))
             }
-            JoinMode::Bootstrap if is_expected => Some(Cause::Expected),
-            _ if !self.foreign_seeds.is_empty() => Some(Cause::OtherCluster),
-            _ if self.needs_first_probe => Some(Cause::NotProbedYet),
+            JoinMode::Bootstrap if is_expected => Some(FencingReason::Expected),
+            _ if !self.foreign_seeds.is_empty() => Some(FencingReason::OtherCluster),
+            _ if self.needs_first_probe => Some(FencingReason::NotProbedYet),
             _ => None,
         }
     }
@@ -232,8 +232,11 @@ impl SplitBrain {
 
     /// Logs once why this node rejects clients, if the reason concerns the whole cluster.
     pub(crate) fn log_cause(&mut self) {
-        if let Some(cause @ (Cause::ExpectsMembers(_) | Cause::OtherCluster | Cause::Expected)) =
-            self.cause
+        if let Some(
+            cause @ (FencingReason::ExpectsMembers(_)
+            | FencingReason::OtherCluster
+            | FencingReason::Expected),
+        ) = self.cause
             && !std::mem::replace(&mut self.is_cause_logged, true)
         {
             tracing::warn!("not ready: {}", explain(cause));
@@ -243,17 +246,17 @@ impl SplitBrain {
 
 /// The error message for rejected clients. If the message contains "majority", the Redis front-end
 /// replies with CLUSTERDOWN, which tells clients that an immediate retry is useless.
-fn explain(cause: Cause) -> String {
+fn explain(cause: FencingReason) -> String {
     match cause {
-        Cause::ExpectsMembers(nodes) => format!(
+        FencingReason::ExpectsMembers(nodes) => format!(
             "this node is alone in its cluster, and so is not a majority of the {nodes} nodes that \
              it expects: its data directory contains a separate single-node cluster. {WAY_OUT}"
         ),
-        Cause::OtherCluster => format!(
+        FencingReason::OtherCluster => format!(
             "this node is alone in its cluster and a peer is in another cluster, so this node is \
              not a majority of the intended cluster. {WAY_OUT}"
         ),
-        Cause::Expected => {
+        FencingReason::Expected => {
             "this node is alone in its cluster, but another cluster has a member at \
             this address, so this node is not a majority. To keep this node's data, as after a \
             restore, stop the members of the other cluster, or set bootstrap to false \
@@ -261,9 +264,11 @@ fn explain(cause: Cause) -> String {
             data directory, and start it with the setting join in place of bootstrap"
                 .to_owned()
         }
-        Cause::NotProbedYet => "this node is alone in its cluster, and is still checking whether \
+        FencingReason::NotProbedYet => {
+            "this node is alone in its cluster, and is still checking whether \
             its peers are in another cluster"
-            .to_owned(),
-        Cause::TakenOver(by) => take_over::explain(by),
+                .to_owned()
+        }
+        FencingReason::TakenOver(by) => take_over::explain(by),
     }
 }

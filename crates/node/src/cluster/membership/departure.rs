@@ -14,7 +14,7 @@ use quorate_replica::{ClusterState, Replica};
 
 use super::{AwaitedEntry, PendingChange};
 use crate::cluster::membership::Membership;
-use crate::cluster::registration::Registration;
+use crate::cluster::registration::IdentityWriter;
 use crate::context::local::LocalNode;
 use crate::context::outcome::{UNCONFIRMED, request_timeout, respond};
 
@@ -139,7 +139,7 @@ impl Membership {
         &mut self,
         local: &mut LocalNode,
         replica: &Replica,
-        registration: &mut Registration,
+        registration: &mut IdentityWriter,
         entry: &CommittedEntry,
     ) {
         let departure = &mut self.departure;

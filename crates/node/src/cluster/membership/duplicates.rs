@@ -14,7 +14,7 @@ use quorate_consensus::peers::NodeInfo;
 
 /// The most recently admitted process of one member.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub(crate) struct AdmittedProcess {
     /// The random ID that the process chose at startup.
     run: u64,
     addr: String,
@@ -24,7 +24,7 @@ pub(crate) struct Process {
 
 /// For each member, the process that was admitted last.
 #[derive(Debug, Default)]
-pub(crate) struct DuplicateDetector(BTreeMap<NodeId, Process>);
+pub(crate) struct DuplicateDetector(BTreeMap<NodeId, AdmittedProcess>);
 
 impl DuplicateDetector {
     /// True if `info` describes the most recently admitted process of its member.
@@ -61,7 +61,8 @@ impl DuplicateDetector {
     pub(crate) fn record_admission(&mut self, info: &NodeInfo) -> bool {
         let is_new = !self.knows_process(info);
         if is_new {
-            let process = Process { run: info.run, addr: info.peer_addr.clone(), connections: 0 };
+            let process =
+                AdmittedProcess { run: info.run, addr: info.peer_addr.clone(), connections: 0 };
             self.0.insert(info.node, process);
         }
         is_new

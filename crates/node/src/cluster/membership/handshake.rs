@@ -6,7 +6,7 @@ use quorate_replica::Replica;
 use crate::cluster::membership::Membership;
 use crate::cluster::membership::formats::check_format;
 use crate::cluster::membership::splits::check_caller;
-use crate::cluster::registration::{JoinFuture, Registration};
+use crate::cluster::registration::{IdentityWriter, JoinFuture};
 use crate::context::local::LocalNode;
 use crate::context::rejection::PeerRejection;
 
@@ -24,7 +24,7 @@ impl Membership {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
-        registration: &mut Registration,
+        registration: &mut IdentityWriter,
         hello: &Hello,
     ) -> Result<Decision, String> {
         let info = &hello.info;

@@ -15,9 +15,11 @@ use quorate_replica::disk_state::DiskState;
 use quorate_replica::frames::Frame;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 
-use super::policy::{Failure, ObservedMember, PolicyInput, REBALANCE_INTERVAL, Role, Step, decide};
+use super::policy::{
+    ObservedMember, PolicyInput, REBALANCE_INTERVAL, ReplacementReason, Role, Step, decide,
+};
 use super::stalls::StallDetector;
-use crate::cluster::events::Events;
+use crate::cluster::events::EventLog;
 use crate::cluster::health::Health;
 use crate::cluster::membership::has_placement;
 use crate::context::local::LocalNode;
@@ -43,15 +45,15 @@ struct HealthTimers {
 
 impl HealthTimers {
     /// Returns the reason to replace this member, or `None` if the member does not count as failed.
-    fn failure(&self, replace_after: Duration) -> Option<Failure> {
+    fn failure(&self, replace_after: Duration) -> Option<ReplacementReason> {
         if self.unreachable_for >= Some(replace_after) {
-            Some(Failure::Unreachable)
+            Some(ReplacementReason::Unreachable)
         } else if self.downtime < replace_after {
             None
         } else if self.is_stalled {
-            Some(Failure::Stalled)
+            Some(ReplacementReason::Stalled)
         } else {
-            self.unreachable_for.map(|_| Failure::Flapping)
+            self.unreachable_for.map(|_| ReplacementReason::Flapping)
         }
     }
 }
@@ -251,7 +253,7 @@ impl HealthTracker {
         local: &LocalNode,
         replica: &mut Replica,
         manual: &ManualTransfer,
-        events: &mut Events,
+        events: &mut EventLog,
     ) {
         let policy_input = self.policy_input(replica, manual);
         let Some((step, reason)) = policy_input.and_then(|it| decide(&it)) else { return };

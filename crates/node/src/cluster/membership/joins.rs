@@ -15,7 +15,7 @@ use crate::cluster::membership::has_placement;
 use crate::cluster::membership::healing::{HealthTracker, forget};
 use crate::context::directories::check_number;
 use crate::context::local::LocalNode;
-use crate::context::outcome::{Outcome, refused, respond};
+use crate::context::outcome::{AdminResult, refused, respond};
 use crate::context::rejection::PeerRejection;
 
 /// A sentinel for `NodeInfo::replaces`: replace the member that has the joining node's name and
@@ -31,7 +31,7 @@ impl Membership {
         replica: &mut Replica,
         healing: &HealthTracker,
         info: &NodeInfo,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         if let Err(why) = check_compatibility(local, replica, info) {
             return respond(reply_to, refused(why));
@@ -122,7 +122,7 @@ impl Membership {
         replica: &mut Replica,
         healing: &HealthTracker,
         mut info: NodeInfo,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         match self.blocking_failed_member(local, replica, healing, &info) {
             Some(old)
@@ -229,7 +229,7 @@ impl Membership {
         healing: &HealthTracker,
         (old, member): (NodeId, &Member),
         info: &NodeInfo,
-    ) -> Result<(), Outcome> {
+    ) -> Result<(), AdminResult> {
         let name = &member.name;
         let member_addr = self.addresses.peer_addr(replica, old).unwrap_or_default();
         let is_at_member_addr = member_addr == info.peer_addr;
@@ -273,7 +273,7 @@ impl Membership {
         replica: &mut Replica,
         node: NodeId,
         info: &NodeInfo,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         let old = info.replaces;
         let members = replica.members();
@@ -325,7 +325,7 @@ impl Membership {
         old: NodeId,
         info: &NodeInfo,
         desired_role: DesiredRole,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         // With a member policy, mark a former voter as the replacement for its old ID. As an
         // ordinary spare, the node might never be promoted again.

@@ -34,7 +34,7 @@ pub(super) enum Role {
 
 /// Why a member should be replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(super) enum ReplacementReason {
     /// The member has not responded for `replace_after`.
     Unreachable,
     /// The member responds, but has made no replication progress for `replace_after`.
@@ -43,7 +43,7 @@ pub(super) enum Failure {
     Flapping,
 }
 
-impl Failure {
+impl ReplacementReason {
     /// Describes the failure of the member `name` for a cluster event.
     pub(super) fn describe(self, name: &str, policy: &MemberPolicy) -> String {
         let after = duration::show(policy.replace_after);
@@ -63,7 +63,7 @@ pub(super) struct ObservedMember<'a> {
     pub(super) name: &'a str,
     pub(super) zone: &'a str,
     pub(super) role: Role,
-    pub(super) failure: Option<Failure>,
+    pub(super) failure: Option<ReplacementReason>,
     pub(super) unreachable_for: Option<Duration>,
     pub(super) caught_up_for: Option<Duration>,
     /// How long the member has been responsive, with a fast disk and a verified clock. A spare

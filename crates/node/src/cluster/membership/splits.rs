@@ -22,7 +22,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::membership::addresses::member_of;
 use crate::context::directories::cluster_of_shard;
 use crate::context::local::LocalNode;
-use crate::context::outcome::{Outcome, refused, respond};
+use crate::context::outcome::{AdminResult, refused, respond};
 use crate::context::rejection::PeerRejection;
 
 impl LocalNode {
@@ -156,7 +156,7 @@ impl Membership {
         &mut self,
         replica: &mut Replica,
         (info, number): (&NodeInfo, u64),
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         let record = replica.catalog().split().filter(|it| it.plan.number == number);
         let known = replica.members().forking().find(|(node, row)| {

@@ -1,4 +1,4 @@
-//! Encodes and decodes the shard status [`Table`], which nodes exchange in their reports.
+//! Encodes and decodes the shard status [`StatusTable`], which nodes exchange in their reports.
 //!
 //! The decoder ignores trailing bytes, so that later versions can append fields.
 
@@ -13,7 +13,7 @@ use quorate_api::status::{MemberStatus, Wish};
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_engine::EngineKind;
 
-use super::{ArchiveRow, Row, Table};
+use super::{ArchiveProgress, ShardStatusRow, StatusTable};
 use crate::cluster::requests::codec::ROLES;
 
 fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
@@ -30,7 +30,7 @@ fn read_flags<const N: usize>(reader: &mut WireReader) -> Result<[bool; N], Deco
     Ok(std::array::from_fn(|at| all >> at & 1 == 1))
 }
 
-impl Table {
+impl StatusTable {
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
         let out = &mut bytes;
@@ -46,7 +46,7 @@ impl Table {
         out.push(self.progress.is_some().into());
         self.progress.iter().for_each(|progress| put_progress(out, progress));
         put_varint(out, self.ends_ms);
-        for ArchiveRow { stamp_ms, archived_ms, from_ms, end } in
+        for ArchiveProgress { stamp_ms, archived_ms, from_ms, end } in
             self.shards.values().map(|it| it.archive)
         {
             put_numbers(out, &[stamp_ms, archived_ms, from_ms, end.index, end.at_ms]);
@@ -72,7 +72,7 @@ impl Table {
         table.progress = reader.bool()?.then(|| read_progress(reader)).transpose()?;
         table.ends_ms = reader.varint()?;
         for row in table.shards.values_mut() {
-            row.archive = ArchiveRow {
+            row.archive = ArchiveProgress {
                 stamp_ms: reader.varint()?,
                 archived_ms: reader.varint()?,
                 from_ms: reader.varint()?,
@@ -132,8 +132,8 @@ fn read_progress(reader: &mut WireReader) -> Result<SplitProgress, DecodeError> 
     })
 }
 
-fn put_row(out: &mut Vec<u8>, row: &Row) {
-    let Row { status: it, successors, lacks_copy, is_in_split, confirmed, .. } = row;
+fn put_row(out: &mut Vec<u8>, row: &ShardStatusRow) {
+    let ShardStatusRow { status: it, successors, lacks_copy, is_in_split, confirmed, .. } = row;
     put_bytes(out, it.id.as_bytes());
     let is_on_disk = it.engine == EngineKind::Disk.name();
     // Only a cluster with a cache list, and therefore with format 5, sets this flag.
@@ -161,7 +161,7 @@ fn put_row(out: &mut Vec<u8>, row: &Row) {
     }
 }
 
-fn read_row(reader: &mut WireReader) -> Result<Row, DecodeError> {
+fn read_row(reader: &mut WireReader) -> Result<ShardStatusRow, DecodeError> {
     let id = reader.text()?;
     let [lacks_copy, is_on_disk, holds_expiry, has_garbage, is_in_split, is_cache] =
         read_flags(reader)?;
@@ -210,14 +210,14 @@ fn read_row(reader: &mut WireReader) -> Result<Row, DecodeError> {
             ..MemberStatus::default()
         });
     }
-    Ok(Row {
+    Ok(ShardStatusRow {
         status: status.into(),
         successors,
         stalled,
         lacks_copy,
         is_in_split,
         confirmed,
-        ..Row::default()
+        ..ShardStatusRow::default()
     })
 }
 
@@ -232,10 +232,13 @@ mod tests {
         let shards =
             [(1, None), (2, Some(true)), (3, Some(false))].map(|(id, can_evict_caches)| {
                 let status = Status { can_evict_caches, ..Status::default() }.into();
-                (ShardId(id), Row { status, kept_bytes: 700, ..Row::default() })
+                (
+                    ShardId(id),
+                    ShardStatusRow { status, kept_bytes: 700, ..ShardStatusRow::default() },
+                )
             });
-        let table = Table { shards: shards.into(), ..Table::default() };
-        let rows = Table::decode(table.encode()).unwrap().shards;
+        let table = StatusTable { shards: shards.into(), ..StatusTable::default() };
+        let rows = StatusTable::decode(table.encode()).unwrap().shards;
         assert_eq!(Vec::from_iter(rows.values().map(|row| row.kept_bytes)), [0, 700, 0]);
     }
 
@@ -249,9 +252,9 @@ mod tests {
             b"\x09\x01\x02\x03\x04\x05",
         ]
         .concat();
-        let table = Table::decode(bytes.clone().into()).unwrap();
+        let table = StatusTable::decode(bytes.clone().into()).unwrap();
         assert_eq!(table.encode(), bytes);
-        let Row { status, successors, lacks_copy: true, confirmed: 8, .. } =
+        let ShardStatusRow { status, successors, lacks_copy: true, confirmed: 8, .. } =
             &table.shards[&ShardId(7)]
         else {
             panic!("{table:?}");
@@ -259,7 +262,7 @@ mod tests {
         assert_eq!((status.role, status.engine, status.keys()), (Role::Leader, "disk", 2));
         assert!(*successors == ["b"] && status.members[0].voter && !status.members[0].leader);
         for cut in 0..bytes.len() {
-            assert!(Table::decode(bytes[..cut].to_vec().into()).is_err(), "{cut}");
+            assert!(StatusTable::decode(bytes[..cut].to_vec().into()).is_err(), "{cut}");
         }
     }
 }

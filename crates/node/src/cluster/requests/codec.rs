@@ -11,7 +11,7 @@ use quorate_replica::failure;
 use quorate_replica::members::policy::{put_policy, read_policy};
 
 use crate::cluster::reports::codec::{put_load, read_load};
-use crate::context::outcome::Outcome;
+use crate::context::outcome::AdminResult;
 
 fn put_option(out: &mut Vec<u8>, text: Option<&str>) {
     out.push(u8::from(text.is_some()));
@@ -144,7 +144,7 @@ pub fn decode_outcome(bytes: Bytes) -> Result<AdminReply, Error> {
         .unwrap_or_else(|_| Err(Error::unknown("the leader's response can't be decoded")))
 }
 
-fn read_outcome(bytes: Bytes) -> Result<Outcome, DecodeError> {
+fn read_outcome(bytes: Bytes) -> Result<AdminResult, DecodeError> {
     let mut reader = WireReader::new(bytes);
     let tag = reader.u8()?;
     Ok(match tag {
@@ -316,7 +316,7 @@ mod tests {
         ] {
             assert_eq!(decode_request(encode_request(&request)), Some(request));
         }
-        let outcome: Outcome = Err(Error::not_applied("busy"));
+        let outcome: AdminResult = Err(Error::not_applied("busy"));
         assert_eq!(decode_outcome(encode_outcome(&outcome)), outcome);
         assert!(matches!(decode_outcome(Bytes::new()), Err(Error::Unknown { .. })));
     }

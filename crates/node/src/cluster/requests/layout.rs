@@ -20,7 +20,7 @@ use super::voters::Action;
 use crate::cluster::health::Health;
 use crate::cluster::health::machines::SplitBlockers;
 use crate::context::local::LocalNode;
-use crate::context::outcome::{Outcome, refused};
+use crate::context::outcome::{AdminResult, refused};
 
 /// The first cluster format that supports shards.
 pub(crate) const FIRST_FORMAT: u64 = 4;
@@ -66,7 +66,7 @@ pub(super) fn check_first_split(
     replica: &Replica,
     health: &Health,
     is_forced: bool,
-) -> Outcome {
+) -> AdminResult {
     let machines = &health.gossip.machines;
     let SplitBlockers { embedded, unheard, .. } = machines.obstacles(local, replica);
     let is_unreachable = |node| node != replica.node() && !replica.is_reachable(node);

@@ -12,18 +12,18 @@ use quorate_replica::frames::Frame;
 use tokio::sync::oneshot;
 
 use super::codec::encode_request;
-use super::{ForwardedRequest, Requests};
+use super::{AdminRequests, ForwardedRequest};
 use crate::context::local::LocalNode;
-use crate::context::outcome::{Outcome, refused, respond};
+use crate::context::outcome::{AdminResult, refused, respond};
 
-impl Requests {
+impl AdminRequests {
     /// Forwards SCRIPT KILL to all other members when no script is running on the leader. Each
     /// member kills its own scripts and does not forward the request.
     pub(super) fn broadcast_script_kill(
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         let request = encode_request(&AdminRequest::KillScript);
         let mut responses = Vec::new();

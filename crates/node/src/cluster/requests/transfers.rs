@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::cluster::health::gossip::Gossip;
 use crate::cluster::membership::healing::ManualTransfer;
-use crate::context::outcome::{Outcome, refused, respond, transfer_timeout};
+use crate::context::outcome::{AdminResult, refused, respond, transfer_timeout};
 
 /// A requested leadership transfer whose caller is waiting for the result.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ struct Transfer {
     has_explicit_target: bool,
     /// The Raft term in which the transfer was requested.
     start_term: Term,
-    reply_to: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<AdminResult>,
     since: Mono,
     /// When the leadership transfer was last attempted. Raft abandons a transfer after an election
     /// timeout, so this node retries it.
@@ -28,7 +28,7 @@ struct Transfer {
 
 impl Transfer {
     /// The reply to the caller after leadership has moved from this node to `leader`.
-    fn outcome(&self, replica: &Replica, leader: NodeId) -> Outcome {
+    fn outcome(&self, replica: &Replica, leader: NodeId) -> AdminResult {
         if leader == self.to || !self.has_explicit_target {
             return Ok(AdminReply::Done);
         }
@@ -61,7 +61,7 @@ impl Transfers {
         gossip: &Gossip,
         manual: &mut ManualTransfer,
         to: Option<&str>,
-        reply_to: oneshot::Sender<Outcome>,
+        reply_to: oneshot::Sender<AdminResult>,
     ) {
         let target = match to {
             None if replica.group().is_some_and(quorate_consensus::Group::is_alone) => {

@@ -9,11 +9,11 @@ use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 
 use crate::cluster::membership::healing::is_spare;
 use crate::cluster::membership::votes::{check_majority_without, has_caught_up};
-use crate::context::outcome::{Outcome, refused};
+use crate::context::outcome::{AdminResult, refused};
 
 /// The leader's next action for an administrative request.
 pub(crate) enum Action {
-    Respond(Outcome),
+    Respond(AdminResult),
     Propose(ConfigurationChange),
     /// The request removes or demotes the leader, so leadership must be transferred before it is
     /// executed.

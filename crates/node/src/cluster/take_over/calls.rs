@@ -12,7 +12,7 @@ use crate::context::local::LocalNode;
 
 /// The state of the take-over notifications to one address of an old cluster.
 #[derive(Debug, Default)]
-struct Recipient {
+struct NotificationState {
     is_in_progress: bool,
     was_tried: bool,
     /// The member of the old cluster that last acknowledged a take-over notification at this
@@ -21,7 +21,7 @@ struct Recipient {
     has_warned: bool,
 }
 
-impl Recipient {
+impl NotificationState {
     /// Records the result of a take-over notification. `outcome` contains the responder's node ID
     /// and name if the responder is a member of the old cluster.
     fn record(&mut self, addr: &str, outcome: Result<Option<(NodeId, String)>, DialError>) {
@@ -48,7 +48,7 @@ impl Recipient {
 /// The state of all take-over notifications, shared with the tasks that send them. At most one task
 /// runs for each pair of old cluster and address.
 #[derive(Debug, Default)]
-pub(super) struct Notifications(Rc<RefCell<BTreeMap<(ClusterId, String), Recipient>>>);
+pub(super) struct Notifications(Rc<RefCell<BTreeMap<(ClusterId, String), NotificationState>>>);
 
 impl Notifications {
     /// Notifies the node at `addr` that the cluster `by` has taken over from `old`, unless the

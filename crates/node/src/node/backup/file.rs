@@ -28,7 +28,7 @@ use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Index, Term};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::parts::Contents;
+use super::parts::TableOfContents;
 
 const MAGIC: &[u8; 8] = b"QUORBKUP";
 const FORMAT: u32 = 2;
@@ -163,7 +163,7 @@ impl Header {
         out
     }
 
-    fn decode(format: u32, bytes: Vec<u8>) -> Result<(Contents, Kind), BackupError> {
+    fn decode(format: u32, bytes: Vec<u8>) -> Result<(TableOfContents, Kind), BackupError> {
         let mut reader = WireReader::new(bytes.into());
         let malformed = |_| damage("the header is malformed");
         let kind = reader.varint().map_err(malformed)?;
@@ -190,7 +190,7 @@ impl Header {
         if format != FORMAT_WITHOUT_TIME {
             header.taken_ms = number()?;
         }
-        let mut contents = Contents { header, ..Contents::default() };
+        let mut contents = TableOfContents { header, ..TableOfContents::default() };
         if matches!(kind, Kind::WithShards | Kind::WithNamespaces | Kind::WithCensus) {
             contents.decode_shards(&mut reader, kind).map_err(malformed)?;
         }
@@ -255,7 +255,7 @@ impl BlockWriter {
 /// the root group's part, and [`BlockReader::next_shard`] advances to the next part.
 pub struct BlockReader<'a> {
     input: Box<dyn Read + 'a>,
-    contents: Contents,
+    contents: TableOfContents,
     part: PartState,
     raw_bytes: u64,
     file_bytes: u64,
@@ -297,7 +297,7 @@ impl<'a> BlockReader<'a> {
     pub(super) fn open_any_kind(input: impl Read + 'a) -> Result<(Self, Kind), BackupError> {
         let mut block_reader = Self {
             input: Box::new(input),
-            contents: Contents::default(),
+            contents: TableOfContents::default(),
             part: PartState::default(),
             raw_bytes: 0,
             file_bytes: 0,
@@ -309,7 +309,7 @@ impl<'a> BlockReader<'a> {
         Ok((block_reader, kind))
     }
 
-    fn read_header(&mut self) -> Result<(Contents, Kind), BackupError> {
+    fn read_header(&mut self) -> Result<(TableOfContents, Kind), BackupError> {
         match self.take(MAGIC.len()) {
             Ok(magic) if magic == MAGIC => {}
             Err(BackupError::Short) if !self.contents.shards.is_empty() => {
@@ -339,7 +339,7 @@ impl<'a> BlockReader<'a> {
     fn begin_part(&mut self, shard: ShardId) -> Result<(), BackupError> {
         assert!(shard.0 <= self.contents.count(), "reading stops after the last listed shard");
         self.part = PartState { shard, ..PartState::default() };
-        let (Contents { header, .. }, kind) =
+        let (TableOfContents { header, .. }, kind) =
             self.read_header().map_err(|it| self.add_shard_name(it))?;
         if kind != Kind::State || !self.contents.matches_part(shard, &header) {
             return Err(self.add_shard_name(damage(
@@ -383,7 +383,7 @@ impl<'a> BlockReader<'a> {
     }
 
     /// Returns the backup's table of contents.
-    pub fn contents(&self) -> &Contents {
+    pub fn contents(&self) -> &TableOfContents {
         &self.contents
     }
 

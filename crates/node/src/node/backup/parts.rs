@@ -34,7 +34,7 @@ use quorate_keyspace::snapshot::DatabaseCounts;
 use tokio::sync::mpsc;
 
 use super::file::{Header, Kind};
-use super::stream::{QUEUED_CHUNKS_MAX, Reader, barrier, freeze, pump};
+use super::stream::{ConsumerKind, QUEUED_CHUNKS_MAX, barrier, freeze, pump};
 use crate::node::Node;
 use crate::node::shards::cluster_of_shard;
 
@@ -43,14 +43,14 @@ pub const CENSUS_FORMAT: u64 = 6;
 
 /// The summary of one shard in the header of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct ShardSummary {
     /// The index and timestamp of the shard's last log entry included in the backup.
     pub state: RecoveryPoint,
     /// The number of keys in the shard, summed over all databases.
     pub keys: u64,
 }
 
-impl Part {
+impl ShardSummary {
     /// Summarizes the current state of a shard's keyspace.
     pub fn of(keyspace: &Keyspace) -> Self {
         let state = RecoveryPoint { index: keyspace.applied(), at_ms: keyspace.timestamp_ms() };
@@ -60,11 +60,11 @@ impl Part {
 
 /// The table of contents at the start of a backup file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Contents {
+pub struct TableOfContents {
     /// The backup's header. In a sharded cluster, it describes the root group.
     pub header: Header,
     /// A summary of each shard, starting with shard 1. Empty for an unsharded cluster.
-    pub shards: Vec<Part>,
+    pub shards: Vec<ShardSummary>,
     /// The number of versioned (etcd) keys in the root group. Only set for a sharded cluster.
     pub versioned_keys: u64,
     /// The slots of each shard in this backup. The shard map inside the root group's part can
@@ -74,7 +74,7 @@ pub struct Contents {
     pub census: Vec<Vec<DatabaseCounts>>,
 }
 
-impl Contents {
+impl TableOfContents {
     /// The number of shards.
     pub fn count(&self) -> u16 {
         u16::try_from(self.shards.len()).unwrap_or(u16::MAX)
@@ -132,7 +132,7 @@ impl Contents {
         self.versioned_keys = from.varint()?;
         for _ in 0..from.count(3)? {
             let state = RecoveryPoint { index: from.varint()?, at_ms: from.varint()? };
-            self.shards.push(Part { state, keys: from.varint()? });
+            self.shards.push(ShardSummary { state, keys: from.varint()? });
         }
         if !(1..=SHARDS_MAX).contains(&self.shards.len()) {
             return Err(DecodeError::Range);
@@ -237,12 +237,12 @@ pub struct OwnedKeys {
 /// A frozen view of one group's state, ready to be streamed into a backup file. Dropping this value
 /// releases the view.
 #[derive(Debug)]
-pub struct FrozenPart {
+pub struct FrozenGroupView {
     /// The header of this group's part of the backup file.
     pub header: Header,
     /// This group's summary for the backup's table of contents.
-    pub part: Part,
-    /// The group's databases, for [`Contents::census`].
+    pub part: ShardSummary,
+    /// The group's databases, for [`TableOfContents::census`].
     pub census: Vec<DatabaseCounts>,
     /// The number of versioned (etcd) keys in the group.
     pub versioned_keys: u64,
@@ -271,13 +271,13 @@ impl Node {
     pub async fn freeze(
         &self,
         consistency: Consistency,
-        reader: Reader,
-    ) -> Result<FrozenPart, Error> {
+        reader: ConsumerKind,
+    ) -> Result<FrozenGroupView, Error> {
         barrier(self, consistency).await?;
         let holding = self.holding()?;
-        // Sending one part does not complete the client's backup. `Reader::Schedule` prevents the
-        // stream from recording a completed backup.
-        let reader = if reader == Reader::Client { Reader::Schedule } else { reader };
+        // Sending one part does not complete the client's backup. `ConsumerKind::Schedule` prevents
+        // the stream from recording a completed backup.
+        let reader = if reader == ConsumerKind::Client { ConsumerKind::Schedule } else { reader };
         let (header, source, first_chunk) = freeze(self, reader)?;
         // Fill the queue with empty chunks, so that the task only monitors memory until the
         // consumer reaches this part. A node thus compresses one part at a time, however many
@@ -288,14 +288,14 @@ impl Node {
         let task = pump(self.clone(), source, Some(first_chunk), sender);
         driver.local.env.tasks.spawn(Box::pin(task));
         let keyspace = driver.replica.keyspace();
-        let part = Part::of(keyspace);
+        let part = ShardSummary::of(keyspace);
         let versioned_keys = keyspace.versioned().keys;
         let census = keyspace.database_census();
-        Ok(FrozenPart { header, part, census, versioned_keys, holding, pieces })
+        Ok(FrozenGroupView { header, part, census, versioned_keys, holding, pieces })
     }
 
     /// Records on the root group's member that `reader` has received all parts of a backup.
-    pub fn note_backup(&self, reader: Reader) {
+    pub fn note_backup(&self, reader: ConsumerKind) {
         self.with(|driver| reader.record_completion(driver));
     }
 }

@@ -63,7 +63,7 @@ pub(super) trait ChunkSource: Send + 'static {
 
 /// The consumer of a backup stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reader {
+pub enum ConsumerKind {
     /// A client that has requested a backup for an operator.
     Client,
     /// The backup scheduler. A scheduled backup can still fail after the last chunk, so it only
@@ -73,7 +73,7 @@ pub enum Reader {
     Machine,
 }
 
-impl Reader {
+impl ConsumerKind {
     pub(super) fn record_completion(self, driver: &mut Driver) {
         if self == Self::Client {
             driver.backed_up_ms = Some(driver.local.env.clock.wall_ms());
@@ -83,7 +83,7 @@ impl Reader {
 
 /// The state of a backup that is being streamed.
 pub(super) struct BackupStream {
-    reader: Reader,
+    reader: ConsumerKind,
     export: Export,
     block_writer: BlockWriter,
     /// Bytes that have been serialized from the view but not yet compressed.
@@ -94,7 +94,11 @@ pub(super) struct BackupStream {
 
 impl BackupStream {
     /// Returns a stream for a backup of `view`, and the encoded header as the first chunk.
-    fn new(header: &Header, view: Box<dyn View>, reader: Reader) -> io::Result<(Self, Bytes)> {
+    fn new(
+        header: &Header,
+        view: Box<dyn View>,
+        reader: ConsumerKind,
+    ) -> io::Result<(Self, Bytes)> {
         let (block_writer, first_chunk) = BlockWriter::new(header, Kind::State)?;
         let export = Export::new(view);
         let source =
@@ -108,7 +112,7 @@ impl BackupStream {
 /// # Errors
 /// The engine or `out` failed.
 pub fn write_backup(header: &Header, view: Box<dyn View>, out: &mut dyn Write) -> io::Result<()> {
-    let (mut source, first_chunk) = BackupStream::new(header, view, Reader::Client)?;
+    let (mut source, first_chunk) = BackupStream::new(header, view, ConsumerKind::Client)?;
     out.write_all(&first_chunk)?;
     while let Some(chunk) = source.next().map_err(io::Error::other)? {
         out.write_all(&chunk)?;
@@ -123,7 +127,7 @@ impl ChunkSource for BackupStream {
     /// until it completes. A cache must not reject writes and a follower cannot, so both abort the
     /// backup instead. A backup that is streamed to another node is always aborted.
     fn aborts_on_memory_pressure(&self, replica: &Replica) -> bool {
-        self.reader == Reader::Machine
+        self.reader == ConsumerKind::Machine
             || !replica.is_leading()
             || replica.keyspace().eviction_policy().evicts()
     }
@@ -157,7 +161,7 @@ impl ChunkSource for BackupStream {
 pub(crate) async fn back_up(
     node: Node,
     consistency: Consistency,
-    reader: Reader,
+    reader: ConsumerKind,
 ) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
     let (header, source, first_chunk) = freeze(&node, reader)?;
@@ -165,7 +169,10 @@ pub(crate) async fn back_up(
 }
 
 /// Freezes the current state for a backup. Returns the header, the stream and the first chunk.
-pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, BackupStream, Bytes), Error> {
+pub(super) fn freeze(
+    node: &Node,
+    reader: ConsumerKind,
+) -> Result<(Header, BackupStream, Bytes), Error> {
     let (header, view) = {
         let driver = node.driver.borrow();
         let Some(group) = driver.replica.group() else { return Err(driver.replica.no_leader()) };

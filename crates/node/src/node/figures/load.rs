@@ -10,9 +10,9 @@ use quorate_api::buffers::Pool;
 use quorate_api::figures::{Kind, seconds};
 use quorate_api::load::{LoadByUser, UserLoad};
 
-type Getter = fn(&UserLoad) -> String;
+type MetricFormatter = fn(&UserLoad) -> String;
 
-const LOAD_METRICS: [(&str, Kind, &str, Getter); 5] = [
+const LOAD_METRICS: [(&str, Kind, &str, MetricFormatter); 5] = [
     (
         "user_write_cost_total",
         Kind::Counter,

@@ -7,7 +7,7 @@ use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
 use quorate_env::Mono;
 use tokio::sync::watch;
 
-use crate::clients::pubsub::event_buffer::{Position, Start};
+use crate::clients::pubsub::event_buffer::{Position, StartPosition};
 use crate::driver::Driver;
 use crate::node::Node;
 
@@ -69,7 +69,7 @@ impl Node {
     /// # Errors
     /// This member is lagging, has stopped, or cannot guarantee an exact `start`. The caller should
     /// try another member of the shard.
-    pub fn read_key_events(&self, start: Start) -> Result<EventReader, Error> {
+    pub fn read_key_events(&self, start: StartPosition) -> Result<EventReader, Error> {
         let driver = self.driver.borrow();
         check_current(&driver)?;
         let (after, new_events) =

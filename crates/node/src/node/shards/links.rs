@@ -13,7 +13,7 @@ use crate::driver::admission::PeerAdmission;
 use crate::node::Node;
 
 pub use super::key_events::EventReader;
-pub use crate::clients::pubsub::event_buffer::{Position, Start};
+pub use crate::clients::pubsub::event_buffer::{Position, StartPosition};
 pub use crate::cluster::requests::codec::{
     decode_outcome, decode_request, encode_outcome, encode_request,
 };

@@ -21,7 +21,7 @@ use crate::read::input::Input;
 
 /// The groups that are being read.
 #[derive(Debug)]
-pub(super) struct Groups {
+pub(super) struct GroupsReader {
     form: u8,
     counters: StreamMeta,
     /// The ID of the stream's first entry.
@@ -44,7 +44,7 @@ struct CurrentGroup {
     consumer: Option<(Consumer, u64)>,
 }
 
-impl Groups {
+impl GroupsReader {
     pub(super) fn begin(
         form: u8,
         counters: StreamMeta,

@@ -10,7 +10,7 @@ use quorate_api::limits::ARGS_MAX;
 
 use crate::error::Cause;
 use crate::piece::{Entry, Id};
-use crate::read::pack::{Encoding, Pack};
+use crate::read::pack::{Encoding, PackedReader};
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
@@ -19,19 +19,19 @@ const DAMAGED: Cause = Cause::Damaged("a node of a stream is malformed");
 
 /// A node that is being read.
 #[derive(Debug)]
-pub(super) struct Node {
+pub(super) struct NodeReader {
     id: Id,
-    pack: Pack,
+    pack: PackedReader,
     /// The field names of the node's master entry, which most entries share.
     names: Vec<Vec<u8>>,
     /// The number of live entries that have not been read yet.
     left: i64,
 }
 
-impl Node {
+impl NodeReader {
     pub(super) fn new(id: &[u8], pack: Vec<u8>) -> Result<Self, Cause> {
         let id = Id::from_bytes(id.try_into().map_err(|_| DAMAGED)?);
-        let mut pack = Pack::new(Encoding::Listpack, pack)?;
+        let mut pack = PackedReader::new(Encoding::Listpack, pack)?;
         let (left, _deleted) = (pack.number()?, pack.number()?);
         let names = (0..fields(&mut pack)?).map(|_| pack.text()).collect::<Result<_, _>>()?;
         pack.number()?;
@@ -68,7 +68,7 @@ impl Node {
 }
 
 /// Reads a field count, which must not exceed the number of fields that one XADD can add.
-fn fields(pack: &mut Pack) -> Result<usize, Cause> {
+fn fields(pack: &mut PackedReader) -> Result<usize, Cause> {
     match usize::try_from(pack.number()?) {
         Ok(count) if count <= ARGS_MAX / 2 => Ok(count),
         Ok(count) => Err(Cause::Unsupported(format!("an entry of a stream with {count} fields"))),

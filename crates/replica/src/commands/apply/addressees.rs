@@ -9,10 +9,10 @@ use quorate_api::Message;
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{CommittedEntry, Index, NodeId};
 use quorate_env::Mono;
-use quorate_keyspace::Flush;
+use quorate_keyspace::FlushEvent;
 
 use crate::commands::write::batch::{LocalWriteBatch, PendingWrites};
-use crate::commands::write::in_flight::{ForwardedBatch, LossProof};
+use crate::commands::write::in_flight::{ForwardedBatch, WriteLossProof};
 use crate::context::effects::AppliedFlush;
 use crate::context::session::ReplyHandle;
 use crate::state::machine::ReplyDestination;
@@ -84,7 +84,7 @@ impl ReplyRecipients {
         let sent = writes.in_flight.take_applied(forward, count, now);
         if let Some(applied) = &sent {
             let mut lost =
-                writes.in_flight.reclaim(LossProof::LaterWrite { number: forward }).forwarded;
+                writes.in_flight.reclaim(WriteLossProof::LaterWrite { number: forward }).forwarded;
             if planted::is(PlantedBug::RestOfBatchLost)
                 || planted::is(PlantedBug::DeposedLeaderForwardsFirst)
             {
@@ -120,7 +120,7 @@ impl ReplyRecipients {
         &mut self,
         owner: ReplyDestination,
         index: Index,
-        flushes: Vec<Flush>,
+        flushes: Vec<FlushEvent>,
     ) {
         let sender = self.peek(owner).and_then(ReplyHandle::sender);
         let flushed = |flush| AppliedFlush { index, flush, sender: sender.clone() };

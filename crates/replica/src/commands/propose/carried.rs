@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET};
 use quorate_consensus::planted::{self, PlantedBug};
-use quorate_keyspace::{AwaitedKind, Change, Keyspace, is_sure_push, may_supply, push_of};
+use quorate_keyspace::{AwaitedType, Change, Keyspace, is_sure_push, may_supply, push_of};
 
 use crate::commands::tickets::queue::{ATTEMPTS_MAX, is_enough};
 use crate::commands::tickets::waiting::{AwaitedKey, BlockedCommand, BlockedCommandIndex};
@@ -121,7 +121,7 @@ impl BlockedRetries {
             return Some(carried);
         }
         let mut pushes =
-            UnblockScanner { retry_selector: RetrySelector::new(waiting, &[]), keyspace };
+            UnblockPredictor { retry_selector: RetrySelector::new(waiting, &[]), keyspace };
         for bytes in batches {
             let (mut parts, mut is_named) = (PartDecoder::bare(bytes, Vec::new()), false);
             while let Ok(Some(part)) = parts.next() {
@@ -169,12 +169,12 @@ impl BlockedRetries {
 }
 
 /// Determines from the arguments of writes which blocked clients the writes unblock.
-struct UnblockScanner<'a> {
+struct UnblockPredictor<'a> {
     retry_selector: RetrySelector<'a>,
     keyspace: &'a Keyspace,
 }
 
-impl<'a> UnblockScanner<'a> {
+impl<'a> UnblockPredictor<'a> {
     /// True if `command` names an awaited key, or no key at all.
     fn concerns_clients(&self, parts: &PartDecoder<'_>, command: &Command) -> bool {
         let args = parts.args(command);
@@ -238,7 +238,7 @@ impl<'a> UnblockScanner<'a> {
             // entries compete with the stream's other blocked clients for new entries. And while an
             // older client's retry may find nothing, a younger client must not be served.
             let oldest = is_new.then(|| waiting.first_free(place, 0)).flatten();
-            if matches!(place.1, AwaitedKind::EntriesOrIdle(..))
+            if matches!(place.1, AwaitedType::EntriesOrIdle(..))
                 || oldest.is_some_and(|oldest| waiting.may_miss_before(place, oldest))
             {
                 return None;

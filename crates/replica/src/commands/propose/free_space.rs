@@ -15,7 +15,7 @@ use quorate_api::command::Family;
 use quorate_api::quota::QUOTA_BYTES_MIN;
 use quorate_api::{CommandId, Spec, command};
 use quorate_env::Mono;
-use quorate_keyspace::{Keyspace, Sizes};
+use quorate_keyspace::{KeySizes, Keyspace};
 
 use crate::commands::propose::carried::BlockedRetries;
 use crate::commands::tickets::queue::BlockedRetryBatch;
@@ -166,8 +166,8 @@ impl EntryGrowthBounds {
                 }
                 for command in part.commands() {
                     let args = parts.args(command);
-                    let grown = Sizes::GrownBy(added.saturating_add(self.growth));
-                    let sizes = if are_renamed { Sizes::Unknown } else { grown };
+                    let grown = KeySizes::GrownBy(added.saturating_add(self.growth));
+                    let sizes = if are_renamed { KeySizes::Unknown } else { grown };
                     let bound = keyspace.memory_bound(command.db, command.spec, args, sizes);
                     memory = memory.saturating_add(bound);
                     if load < load_max {

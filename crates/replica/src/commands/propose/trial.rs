@@ -42,7 +42,7 @@ use quorate_keyspace::{EntryContext, Keyspace, reply_codec, reply_size};
 use quorate_script::{Interpreter, Limits, LogLevel, Session};
 
 use self::calls::{EntrySpace, TrialExecutor, TrialScriptHost};
-use self::ending::{CutPoint, ForwardedBatchRange};
+use self::ending::{ForwardedBatchRange, RollbackPoint};
 pub(crate) use self::serving::{BlockedClientsView, ServedClients};
 pub(crate) use self::unchanging::run_unchanging;
 use crate::commands::propose::carried::RetrySelector;
@@ -122,7 +122,7 @@ enum TrialStopReason {
     /// The current request has run, but is rejected with this reply and must have no effect.
     Refused(Reply),
     /// The entry must be cut short at this point.
-    Ends(CutPoint),
+    Ends(RollbackPoint),
     /// Applying the entry will take long, but the entry is not yet marked as long. The mark is
     /// stored in its random seed, so the entry must be executed again.
     Unmarked,
@@ -252,7 +252,7 @@ struct TrialState<'a, 's, 'c, 't> {
     /// The position in the entry of the most recently started forwarded batch.
     origin: Option<ForwardedBatchRange>,
     /// The most recent point at which the entry can be cut short.
-    ending: Option<CutPoint>,
+    ending: Option<RollbackPoint>,
     /// The user of the current request, if the user's permissions are restricted.
     user: Option<Arc<StoredUser>>,
     /// In a sharded cluster, the hash slots that the current request may access.

@@ -31,7 +31,7 @@ use crate::commands::tickets::queue::BlockedCommandQueue;
 use crate::commands::write::batch::{NextEntryBatches, PendingWrites};
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
-use crate::context::service::Timeout;
+use crate::context::service::TimeoutClass;
 use crate::encoding::entry;
 use crate::encoding::frames::Frame;
 use crate::state::error::ApplyError;
@@ -64,7 +64,7 @@ enum TrialPhase {
 }
 
 /// A speculative execution that did not complete at once on the event loop.
-pub(crate) struct Trial {
+pub(crate) struct PendingTrial {
     number: u64,
     taken: NextEntryBatches,
     phase: TrialPhase,
@@ -81,7 +81,7 @@ pub(crate) struct Trial {
     is_given_up: Arc<AtomicBool>,
 }
 
-impl Trial {
+impl PendingTrial {
     /// Stops the worker thread. Returns the trial's batches, and whether a script was killed.
     pub(super) fn cancel(
         self,
@@ -165,7 +165,7 @@ impl Proposer<'_> {
 
     /// Removes the trial `number`, unless it was abandoned earlier. Abandons the trial if the log
     /// has grown meanwhile, because its entry would find another state.
-    fn take_trial(&mut self, number: u64) -> Option<Box<Trial>> {
+    fn take_trial(&mut self, number: u64) -> Option<Box<PendingTrial>> {
         let last = self.on.group().map(Group::last);
         match std::mem::take(self.next_entry) {
             NextEntry::Trial(trial) if trial.number == number => {
@@ -316,10 +316,10 @@ impl Proposer<'_> {
         self.end_trial(taken, made, false)
     }
 
-    fn begin_trial(&mut self, taken: NextEntryBatches, phase: TrialPhase) -> Box<Trial> {
+    fn begin_trial(&mut self, taken: NextEntryBatches, phase: TrialPhase) -> Box<PendingTrial> {
         self.scripts.next_number += 1;
         let since = self.on.now();
-        Box::new(Trial {
+        Box::new(PendingTrial {
             number: self.scripts.next_number,
             taken,
             phase,
@@ -383,7 +383,7 @@ impl Proposer<'_> {
         let (NextEntry::Trial(trial), now) = (&mut *self.next_entry, self.on.now()) else { return };
         // Stop staging if no majority stores the pieces, so that the waiting writes can time out.
         if matches!(trial.phase, TrialPhase::Staging(..))
-            && now.since(trial.since) > self.on.duration(Timeout::Long)
+            && now.since(trial.since) > self.on.duration(TimeoutClass::Long)
         {
             return std::mem::take(self.next_entry).abandon(self.on, &mut self.writes, self.queue);
         }

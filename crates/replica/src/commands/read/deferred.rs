@@ -29,7 +29,7 @@ use quorate_api::{Args, Error};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Budget, FetchedRecords, FrozenView, ListForm, Read};
+use quorate_keyspace::{FetchedRecords, FrozenView, ListFormat, ReadBudget, ReadOutcome};
 
 use super::ExecutableRead;
 use crate::commands::jobs::CommandJob;
@@ -37,7 +37,7 @@ use crate::commands::read::reads::{ReadBatch, ReadQueues};
 use crate::commands::read::searches::{SearchQueue, deadline_of};
 use crate::commands::scripts::reads::{ReadScriptRunner, ScriptReadView};
 use crate::context::local::ReplicaContext;
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::session::{ReplyHandle, Stopwatch, WEIGHED_BYTES_MIN, bytes_of};
 use crate::encoding::entry::{self, Part, PartDecoder};
 use crate::state::outcome::outcome_of;
@@ -72,7 +72,7 @@ impl ReadWorkerKind {
 /// The result of one read on a worker thread.
 struct ReadResult {
     /// `None` if the read was deferred again, for example because it exceeded its budget.
-    outcome: Option<Read>,
+    outcome: Option<ReadOutcome>,
     /// The memory size of the reply. The worker thread computes it, because that takes long for
     /// large replies.
     weight: usize,
@@ -134,7 +134,7 @@ impl QueuedRead {
     }
 
     fn is_overdue(&self, on: &ReplicaContext) -> bool {
-        on.is_overdue(Progress::Executing, self.batch.since, false)
+        on.is_overdue(CommandStage::Executing, self.batch.since, false)
     }
 }
 
@@ -287,16 +287,18 @@ impl WorkerThreadReads {
         let view = view.unwrap_or_else(|| Arc::new(Mutex::new(on.keyspace().freeze())));
         let mut killed = None;
         let (lane, budget) = match &mut route {
-            ReadWorkerKind::Short(_) => (on.lanes.reader(), Budget::of_a_lane()),
-            ReadWorkerKind::Long => (&*on.lanes.long_reads, Budget::of_memory(on.spare_bytes())),
-            ReadWorkerKind::Search(_) => (&*on.lanes.searches, Budget::of_a_lane()),
+            ReadWorkerKind::Short(_) => (on.lanes.reader(), ReadBudget::of_a_lane()),
+            ReadWorkerKind::Long => {
+                (&*on.lanes.long_reads, ReadBudget::of_memory(on.spare_bytes()))
+            }
+            ReadWorkerKind::Search(_) => (&*on.lanes.searches, ReadBudget::of_a_lane()),
             ReadWorkerKind::LongSearch(_) => {
-                (&*on.lanes.long_searches, Budget::of_memory(on.spare_bytes()))
+                (&*on.lanes.long_searches, ReadBudget::of_memory(on.spare_bytes()))
             }
             ReadWorkerKind::Scripts(scripts) => {
                 killed = Some(Arc::clone(scripts.killed.get_or_insert_default()));
                 let bytes = on.spare_bytes().min(OUTPUT_BYTES_MAX as u64);
-                (&*on.lanes.script_reads, Budget::of_memory(bytes))
+                (&*on.lanes.script_reads, ReadBudget::of_memory(bytes))
             }
         };
         let is_from_disk = matches!(route, ReadWorkerKind::Short(DeferReason::NotInMemory));
@@ -333,12 +335,12 @@ impl WorkerThreadReads {
     /// On each tick: fails overdue reads, cancels abandoned jobs, and starts the next long read.
     pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
         // As long as some disk reads complete, the others are only queued.
-        let is_stalled = on.is_overdue(Progress::Stalled, self.disk_progress_at, false);
+        let is_stalled = on.is_overdue(CommandStage::Stalled, self.disk_progress_at, false);
         let is_late = |_: &u64, job: &mut RunningReadJob| {
             let progress = if is_stalled && job.is_from_disk {
-                Progress::Stalled
+                CommandStage::Stalled
             } else {
-                Progress::Executing
+                CommandStage::Executing
             };
             on.is_overdue(progress, job.batch.since, false)
         };
@@ -436,7 +438,7 @@ impl ReadQueues {
                     on.free(Box::new(outcome));
                     self.park_read(on, read, timestamp_ms);
                 }
-                (Some(Read::Reply(reply)), _) => {
+                (Some(ReadOutcome::Reply(reply)), _) => {
                     read.reply_handle.set_weight(weight);
                     let answer = match read.reply_handle.refusal(&reply) {
                         None => Ok(reply),
@@ -476,19 +478,19 @@ fn takes_too_long() -> Error {
 fn answer(
     view: SharedKeyspaceView,
     mut route: ReadWorkerKind,
-    (bytes, clients): (&[u8], Vec<(Option<Account>, ListForm)>),
+    (bytes, clients): (&[u8], Vec<(Option<Account>, ListFormat)>),
     now_ms: u64,
-    budget: &Budget,
+    budget: &ReadBudget,
     clock: &dyn Clock,
 ) -> Result<ReadJobResult, EngineError> {
     let frozen = view.lock().unwrap_or_else(PoisonError::into_inner);
     let mut parts = PartDecoder::bare(bytes, Vec::new());
-    let (mut reads, mut returned, few) = (Vec::new(), 0, Budget::of_a_turn());
+    let (mut reads, mut returned, few) = (Vec::new(), 0, ReadBudget::of_a_turn());
     let mut stopwatch = Stopwatch::start(clock);
     let mut clients = clients.into_iter();
     // Decoding can't fail: this node has encoded these bytes itself.
     while let Ok(Some(part)) = parts.next() {
-        let (account, form) = clients.next().unwrap_or((None, ListForm::Ordinary));
+        let (account, form) = clients.next().unwrap_or((None, ListFormat::Ordinary));
         // Past the limit, use a small budget: large reads are deferred to the `long-reads` thread,
         // and short reads are still answered without waiting for them.
         let budget = if returned > RETURNED_BYTES_MAX { &few } else { budget };
@@ -503,7 +505,7 @@ fn answer(
         };
         let (weight, mut outcome) = match outcome {
             Err(EngineError::Deferred(_)) => (0, None),
-            Ok(Read::Reply(reply)) => (bytes_of(&reply), Some(Read::Reply(reply))),
+            Ok(ReadOutcome::Reply(reply)) => (bytes_of(&reply), Some(ReadOutcome::Reply(reply))),
             outcome => (0, Some(outcome?)),
         };
         let mut charge = None;

@@ -4,7 +4,7 @@
 //! lookups overlap and their replies are sent together. Other reads start in `gathering`, wait for
 //! a heartbeat round (on the leader) or a read index request (on a follower), and then stay in
 //! `indexed` until their read index is applied. One round or request serves all reads that were
-//! waiting when it started. The [`ReadRoundLimiter`] limits the number of rounds or requests in
+//! waiting when it started. The [`ReadIndexLimiter`] limits the number of rounds or requests in
 //! flight.
 
 use std::collections::VecDeque;
@@ -16,10 +16,10 @@ use quorate_env::Mono;
 use crate::commands::read::deferred::WorkerThreadReads;
 use crate::commands::read::freshness::StaleReadScheduler;
 use crate::commands::read::overtaking::UnappliedKeysState;
-use crate::commands::read::window::ReadRoundLimiter;
+use crate::commands::read::window::ReadIndexLimiter;
 use crate::context::local::ReplicaContext;
-use crate::context::session::{ReplyHandle, WideReadCounter};
-use crate::encoding::tickets::TicketCounter;
+use crate::context::session::{ReplyHandle, ScanReadCounter};
+use crate::encoding::tickets::BlockedIdAllocator;
 
 /// A batch of reads, encoded like the requests in a log entry, with one reply handle for each read.
 #[derive(Debug, Default)]
@@ -141,11 +141,11 @@ pub(crate) struct ReadQueues {
     /// The heartbeat rounds in progress, oldest first.
     pub(crate) confirming: VecDeque<HeartbeatRound>,
     pub(crate) questions: VecDeque<ReadIndexRequest>,
-    pub(super) window: ReadRoundLimiter,
+    pub(super) window: ReadIndexLimiter,
     pub(crate) indexed: VecDeque<ConfirmedReads>,
     /// The rehearsals whose read index is applied, each batch with the leader's clock time.
     pub(crate) rehearsals: Vec<(ReadBatch, u64)>,
-    pub(crate) tickets: TicketCounter,
+    pub(crate) tickets: BlockedIdAllocator,
     pub(crate) deferred: WorkerThreadReads,
     pub(super) overtaking: UnappliedKeysState,
     /// The number of the latest request to the leader. Numbering starts at a random value in each
@@ -153,7 +153,7 @@ pub(crate) struct ReadQueues {
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
-    pub(crate) views: WideReadCounter,
+    pub(crate) views: ScanReadCounter,
     /// A buffer that is reused for decoding the arguments of reads.
     pub(crate) spans: Vec<quorate_api::Span>,
     /// Empty batches whose buffers are reused.

@@ -16,11 +16,11 @@ const ROUNDS_MAX: usize = 16;
 const RISE_SHARE: u32 = 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct ReadRoundLimiter {
+pub(crate) struct ReadIndexLimiter {
     round_trip: Option<Duration>,
 }
 
-impl ReadRoundLimiter {
+impl ReadIndexLimiter {
     /// Updates the round-trip estimate with the duration of a completed round.
     pub(crate) fn note(&mut self, took: Duration) {
         let risen = |known: Duration| known + known / RISE_SHARE + Duration::from_micros(1);
@@ -38,14 +38,14 @@ impl ReadRoundLimiter {
 mod tests {
     use super::*;
 
-    fn size(window: &ReadRoundLimiter) -> usize {
+    fn size(window: &ReadIndexLimiter) -> usize {
         (0..).take_while(|under_way| window.is_open(*under_way)).count()
     }
 
     #[test]
     fn rounds_overlap_only_between_distant_members_and_within_a_limit() {
         for (micros, expected) in [(80, 1), (599, 1), (2_000, 6), (200_000, ROUNDS_MAX)] {
-            let mut window = ReadRoundLimiter::default();
+            let mut window = ReadIndexLimiter::default();
             assert_eq!(size(&window), 1);
             window.note(Duration::from_micros(micros));
             assert_eq!(size(&window), expected, "{micros} us");
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn a_few_slow_rounds_change_nothing_and_a_longer_round_trip_is_learned() {
-        let mut window = ReadRoundLimiter::default();
+        let mut window = ReadIndexLimiter::default();
         window.note(Duration::from_micros(100));
         (0..10).for_each(|_| window.note(Duration::from_millis(20)));
         assert_eq!(size(&window), 1);

@@ -7,7 +7,7 @@ use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_keyspace::StoredCode;
 use quorate_keyspace::functions::Function;
-use quorate_script::{Callee, Flags, Host, Session, StopReason};
+use quorate_script::{Flags, FunctionRef, Host, Session, StopReason};
 
 use crate::commands::scripts::node::ScriptNodeInfo;
 
@@ -126,7 +126,7 @@ impl LuaCode<'_> {
         };
         let name = &*function.name;
         let sha = if planted::is(PlantedBug::KeptVmRunsOldFunction) { name } else { &function.sha };
-        lua.call(Callee { name, sha, compiled }, code, keys, rest, host)
+        lua.call(FunctionRef { name, sha, compiled }, code, keys, rest, host)
     }
 }
 

@@ -10,7 +10,7 @@ use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
 use quorate_api::namespace::Namespaces;
 use quorate_api::reply::ReplyCause;
-use quorate_api::scope::{Denial, FullScope, is_scoped_by_first_key};
+use quorate_api::scope::{CallRejection, FullScope, is_scoped_by_first_key};
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_script::Flags as Says;
@@ -136,9 +136,9 @@ impl ScriptContext {
         }
         let args = OwnedArgs::new(words);
         match namespaces.admit_call(*scope, self.db, spec, args.as_args()).err()? {
-            Denial { reply, aborts_script: false } => Some(CallAction::Answered(reply)),
+            CallRejection { reply, aborts_script: false } => Some(CallAction::Answered(reply)),
             _ if planted::is(PlantedBug::ScriptLeavesNamespace) => None,
-            Denial { reply, aborts_script: true } => Some(CallAction::Aborted(reply)),
+            CallRejection { reply, aborts_script: true } => Some(CallAction::Aborted(reply)),
         }
     }
 

@@ -17,7 +17,7 @@ const DOUBT_FORGIVEN: u32 = 4;
 const DOUBT_MAX: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forecast {
+pub(crate) enum WritePrediction {
     Reads,
     Writes,
     /// The script has written before, and it is time to test it again.
@@ -25,29 +25,29 @@ pub(crate) enum Forecast {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Habit {
+struct CallHistory {
     doubt: u32,
     writes_until: Mono,
 }
 
 /// The habits of scripts and functions, by the hash of their text, SHA1 or name.
 #[derive(Debug, Default)]
-pub(crate) struct ScriptHabits(BTreeMap<u64, Habit>);
+pub(crate) struct WritePredictor(BTreeMap<u64, CallHistory>);
 
-impl ScriptHabits {
-    pub(crate) fn forecast(&mut self, script: &[u8], now: Mono) -> Forecast {
+impl WritePredictor {
+    pub(crate) fn forecast(&mut self, script: &[u8], now: Mono) -> WritePrediction {
         let hash = xxh3_64(script);
         match self.0.get(&hash) {
-            Some(habit) if now < habit.writes_until => Forecast::Writes,
-            Some(Habit { doubt: 0, .. }) => Forecast::Reads,
-            Some(_) => Forecast::Unsure,
+            Some(habit) if now < habit.writes_until => WritePrediction::Writes,
+            Some(CallHistory { doubt: 0, .. }) => WritePrediction::Reads,
+            Some(_) => WritePrediction::Unsure,
             // Some applications never send the same script twice.
             None => {
                 if self.0.len() == SCRIPTS_MAX {
                     self.0.clear();
                 }
-                self.0.insert(hash, Habit { doubt: 1, writes_until: now });
-                Forecast::Writes
+                self.0.insert(hash, CallHistory { doubt: 1, writes_until: now });
+                WritePrediction::Writes
             }
         }
     }
@@ -73,10 +73,10 @@ mod tests {
     /// Calls a script every millisecond for ten seconds, and returns how many calls were predicted
     /// to read, and how many calls that write were tested or rehearsed in vain.
     fn predicted(writes: impl Fn(u64) -> bool) -> (u32, u32) {
-        let (mut habits, mut reads, mut in_vain) = (ScriptHabits::default(), 0, 0);
+        let (mut habits, mut reads, mut in_vain) = (WritePredictor::default(), 0, 0);
         for ms in 0..10_000 {
             let now = Mono(Duration::from_millis(ms));
-            if habits.forecast(b"script", now) != Forecast::Writes {
+            if habits.forecast(b"script", now) != WritePrediction::Writes {
                 habits.record(b"script", !writes(ms), now);
                 *(if writes(ms) { &mut in_vain } else { &mut reads }) += 1;
             }

@@ -9,7 +9,7 @@ use quorate_api::scope::is_cross_slot;
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Budget, Keyspace, ListForm, Read, StoredCode};
+use quorate_keyspace::{Keyspace, ListFormat, ReadBudget, ReadOutcome, StoredCode};
 use quorate_script::{Host, Interpreter, Limits, LogLevel, StopReason};
 
 use crate::commands::propose::trial;
@@ -24,9 +24,9 @@ use crate::state::outcome::outcome_of;
 
 /// The state that a read with scripts sees.
 pub(crate) struct ScriptReadView<'a> {
-    pub(crate) read: &'a dyn Fn(u8, &'static Spec, Args<'_>) -> Result<Read, EngineError>,
+    pub(crate) read: &'a dyn Fn(u8, &'static Spec, Args<'_>) -> Result<ReadOutcome, EngineError>,
     pub(crate) code: StoredCode<'a>,
-    pub(crate) budget: &'a Budget,
+    pub(crate) budget: &'a ReadBudget,
     /// Set on the event loop, where slow scripts are stopped: the keyspace that counts their work,
     /// the clock, and the start time of the first script.
     pub(crate) on_loop: Option<(&'a Keyspace, (&'a dyn Clock, Mono))>,
@@ -78,9 +78,9 @@ impl ScriptRuntime {
         &mut self,
         on: &ReplicaContext,
         (now_ms, since): (u64, Mono),
-        budget: &Budget,
+        budget: &ReadBudget,
         (part, parts): (&Part, &PartDecoder<'_>),
-    ) -> Result<Read, EngineError> {
+    ) -> Result<ReadOutcome, EngineError> {
         let keyspace = on.keyspace();
         if keyspace.spent().records > RECORDS_MAX || on.now().since(since) > TIME_MAX {
             return Err(DeferReason::ScriptTooSlow.into());
@@ -101,7 +101,7 @@ impl ReadScriptRunner {
         &mut self,
         state: &ScriptReadView<'_>,
         part: (&Part, &PartDecoder<'_>),
-    ) -> Result<Read, EngineError> {
+    ) -> Result<ReadOutcome, EngineError> {
         self.node.shared.lane_lua.clone().with(|lua| self.run(lua, state, part))
     }
 
@@ -111,10 +111,10 @@ impl ReadScriptRunner {
         lua: &mut Option<Interpreter>,
         state: &ScriptReadView<'_>,
         (part, parts): (&Part, &PartDecoder<'_>),
-    ) -> Result<Read, EngineError> {
+    ) -> Result<ReadOutcome, EngineError> {
         let read = |command: &Command| self.command(lua, state, command, parts.args(command));
-        let outcome = outcome_of(part, state.budget, ListForm::Ordinary, read);
-        self.node.end_run(matches!(outcome, Ok(Read::Reply(_))));
+        let outcome = outcome_of(part, state.budget, ListFormat::Ordinary, read);
+        self.node.end_run(matches!(outcome, Ok(ReadOutcome::Reply(_))));
         outcome
     }
 
@@ -125,7 +125,7 @@ impl ReadScriptRunner {
         state: &ScriptReadView<'_>,
         command: &Command,
         args: Args<'_>,
-    ) -> Result<Read, EngineError> {
+    ) -> Result<ReadOutcome, EngineError> {
         let Some(wanted) = LuaCodeRef::of(command.spec, args) else {
             return (state.read)(command.db, command.spec, args);
         };
@@ -138,7 +138,7 @@ impl ReadScriptRunner {
         });
         let (code, invocation) = match admitted {
             Ok(admitted) => admitted,
-            Err(refusal) => return Ok(Read::Reply(refusal)),
+            Err(refusal) => return Ok(ReadOutcome::Reply(refusal)),
         };
         let budget =
             state.on_loop.map(|(keyspace, since)| (keyspace, ScriptBudget::new(keyspace, since)));
@@ -151,8 +151,8 @@ impl ReadScriptRunner {
         let library = |function: &_| state.code.library_of(function);
         let (ran, caller) = lua.session(|lua| code.run(lua, invocation, library, (node, caller)));
         judged.into_iter().for_each(|count| node.end_judging(spec, args, count, time_us));
-        ran.map(Read::Reply)
-            .or_else(|halt| caller.why.unwrap_or_else(|| reply_to(halt).map(Read::Reply)))
+        ran.map(ReadOutcome::Reply)
+            .or_else(|halt| caller.why.unwrap_or_else(|| reply_to(halt).map(ReadOutcome::Reply)))
     }
 }
 
@@ -165,7 +165,7 @@ struct ReadScriptHost<'a> {
     seed: u64,
     /// The outcome of the read if a command call has halted the script, for example to defer the
     /// read.
-    why: Option<Result<Read, EngineError>>,
+    why: Option<Result<ReadOutcome, EngineError>>,
 }
 
 impl ReadScriptHost<'_> {
@@ -181,7 +181,7 @@ impl ReadScriptHost<'_> {
         let spec = match self.around.call(words, node) {
             CallAction::Answered(reply) => return Ok(reply),
             CallAction::Aborted(reply) => {
-                self.why = Some(Ok(Read::Reply(reply)));
+                self.why = Some(Ok(ReadOutcome::Reply(reply)));
                 return Err(StopReason::Killed);
             }
             CallAction::Command(spec) => spec,
@@ -195,7 +195,9 @@ impl ReadScriptHost<'_> {
         let args = OwnedArgs::new(words);
         match (self.state.read)(self.around.db, spec, args.as_args()) {
             // A SORT that has reached another namespace ends the script, even under `pcall`.
-            Ok(Read::Reply(reply)) if !matches!(&reply, Reply::Error(it) if is_cross_slot(it)) => {
+            Ok(ReadOutcome::Reply(reply))
+                if !matches!(&reply, Reply::Error(it) if is_cross_slot(it)) =>
+            {
                 Ok(reply)
             }
             other => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{NodeId, Term};
-use quorate_keyspace::{AwaitedKind, BlockedOn, Change, Keyspace, awaited_keys, blocked_on};
+use quorate_keyspace::{AwaitedType, BlockedOn, Change, Keyspace, awaited_keys, blocked_on};
 
 use crate::commands::tickets::probes::LivenessProbes;
 use crate::commands::tickets::waiting::{
@@ -207,7 +207,7 @@ impl BlockedCommandQueue {
                 keyspace.listen(*db, key);
                 waiting.places.insert(place.clone(), BTreeSet::from([ticket]));
             }
-            if matches!(kind, AwaitedKind::EntriesOrIdle(..)) {
+            if matches!(kind, AwaitedType::EntriesOrIdle(..)) {
                 self.idle_checks.entry(place.clone()).or_default();
             }
             // An element may have arrived since the command found nothing.
@@ -288,7 +288,7 @@ impl BlockedCommandQueue {
             due.select_nth_unstable_by_key(IDLE_CHECKS_MAX, |(_, at)| **at);
         }
         for (place, check_ms) in due.into_iter().take(IDLE_CHECKS_MAX) {
-            let ((db, key), AwaitedKind::EntriesOrIdle(group, idle_ms)) = place else { continue };
+            let ((db, key), AwaitedType::EntriesOrIdle(group, idle_ms)) = place else { continue };
             let first_ms = keyspace.first_delivery_ms(*db, key, group);
             let idle_at = |first_ms: u64| first_ms.saturating_add(*idle_ms);
             let idle_at = first_ms.map(|first_ms| first_ms.map_or(u64::MAX, idle_at));

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_consensus::NodeId;
-use quorate_keyspace::{AwaitedKind, DbKey};
+use quorate_keyspace::{AwaitedType, DbKey};
 
 /// A key at which commands are blocked, and the kind of data that they wait for.
-pub(crate) type AwaitedKey = (DbKey, AwaitedKind);
+pub(crate) type AwaitedKey = (DbKey, AwaitedType);
 
 /// The state of a blocked command on the leader.
 ///
@@ -83,7 +83,7 @@ impl BlockedCommandIndex {
     }
 
     pub(crate) fn places_at(&self, key: DbKey) -> impl Iterator<Item = &AwaitedKey> + use<'_> {
-        let first = (key, AwaitedKind::Elements);
+        let first = (key, AwaitedType::Elements);
         let from_key = self.places.range(&first..).map(|(place, _)| place);
         from_key.take_while(move |place| place.0 == first.0)
     }

@@ -2,8 +2,9 @@
 //!
 //! Such a write may take effect at any time, even after a leader change. It leaves this module in
 //! only three ways: its entry is applied, its outcome is reported as unknown, or
-//! [`InFlightWrites::reclaim`] has [`LossProof`] that the write can never be applied. No other code
-//! can reach its reply handle, so no other code can report it as *not applied* or submit it again.
+//! [`InFlightWrites::reclaim`] has [`WriteLossProof`] that the write can never be applied. No other
+//! code can reach its reply handle, so no other code can report it as *not applied* or submit it
+//! again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,14 +17,14 @@ use quorate_env::Mono;
 use crate::commands::propose::free_space::EntryGrowthBounds;
 use crate::commands::write::batch::LocalWriteBatch;
 use crate::context::local::ReplicaContext;
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::session::ReplyHandle;
 use crate::state::machine::ReplyDestination;
 use crate::state::placed::BatchReads;
 
 /// A proof that certain writes can never be applied.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum LossProof {
+pub(crate) enum WriteLossProof {
     /// The leader has rejected the forwarded batch that begins with this sequence number.
     Refused { number: u64 },
     /// An entry of this term is committed, and all earlier entries are applied. A write can only
@@ -86,20 +87,20 @@ impl InFlightWrites {
     }
 
     /// Removes the writes that `loss_proof` proves to be not applied, now or ever.
-    pub(crate) fn reclaim(&mut self, loss_proof: LossProof) -> LostWrites {
+    pub(crate) fn reclaim(&mut self, loss_proof: WriteLossProof) -> LostWrites {
         let mut proposed = Vec::new();
         let forwarded = match loss_proof {
-            LossProof::Refused { number } => {
+            WriteLossProof::Refused { number } => {
                 self.split_forwarded(number);
                 Vec::from_iter(self.forwarded.remove(&number))
             }
-            LossProof::LaterTerm(term) => {
+            WriteLossProof::LaterTerm(term) => {
                 while let Some(entry) = self.proposed.pop_front_if(|first| first.term < term) {
                     proposed.push(entry);
                 }
                 self.take_forwarded(|_, sent| sent.term < term)
             }
-            LossProof::LaterWrite { number } => self.take_forwarded(|first, _| first < number),
+            WriteLossProof::LaterWrite { number } => self.take_forwarded(|first, _| first < number),
         };
         LostWrites { proposed, forwarded }
     }
@@ -179,7 +180,7 @@ impl InFlightWrites {
         let error = if is_planted { Error::not_applied(reason) } else { Error::unknown(reason) };
         let mut oldest = None;
         for (batch, since) in self.batches() {
-            if !on.is_overdue(Progress::InFlight, since, false) {
+            if !on.is_overdue(CommandStage::InFlight, since, false) {
                 continue;
             }
             let overdue = batch.detach(|reply_handle, _| {
@@ -187,7 +188,7 @@ impl InFlightWrites {
                 let awaits_element =
                     reply_handle.guards_element() && on.awaits_pop(reply_handle, since);
                 !awaits_element
-                    && on.is_overdue(Progress::InFlight, since, reply_handle.is_for_worker())
+                    && on.is_overdue(CommandStage::InFlight, since, reply_handle.is_for_worker())
             });
             if !overdue.is_empty() {
                 oldest = oldest.or(Some(since));

@@ -4,7 +4,7 @@
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
 use quorate_env::Mono;
 
-use crate::commands::users::UserConditions;
+use crate::commands::users::AclContext;
 use crate::commands::write::batch::PendingWrites;
 use crate::context::local::ReplicaContext;
 use crate::context::session::{CommandKind, ReplyHandle, SharedSession, StartDecision};
@@ -63,7 +63,7 @@ impl PendingWrites {
 
 /// Returns the preconditions (ACL version) for the writes that the node itself generates.
 pub(crate) fn own_rights(on: &ReplicaContext) -> AclPreconditions {
-    UserConditions::of(on.keyspace(), &SharedSession::default()).conditions
+    AclContext::of(on.keyspace(), &SharedSession::default()).conditions
 }
 
 /// Appends the encoding of a command and of its preconditions to `out`.

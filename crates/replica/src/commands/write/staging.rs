@@ -29,7 +29,7 @@ use quorate_api::limits::{COMMAND_BYTES_MAX, UNSTAGED_COMMANDS_MAX};
 use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec, Transaction};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
-use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, PlanResult};
+use quorate_keyspace::{DropCursor, FetchedRecords, Keyspace, PlanResult, StagingPlan};
 
 use self::index_drop::IndexDrop;
 use self::transaction::StagedTransaction;
@@ -39,7 +39,7 @@ use crate::commands::write::own::write_in;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
 use crate::context::memory_share::line::{ExclusiveWorkQueue, ExclusiveWorkTicket};
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::session::{ReplyHandle, SharedSession};
 use crate::encoding::entry::{self, AclPreconditions, Part, PartDecoder};
 
@@ -61,8 +61,8 @@ enum StagingPhase {
     Begin,
     Plan,
     /// Waiting for the reply to STAGE.PUT, which stores the next piece of the precomputed result.
-    Put(Plan),
-    Publish(Plan),
+    Put(StagingPlan),
+    Publish(StagingPlan),
 }
 
 /// The client command that is currently being executed as many short writes.
@@ -103,7 +103,7 @@ pub(crate) struct StagingQueue {
 #[inline]
 pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
     let Call { db, spec, args, .. } = *call;
-    if DropStep::applies_to(keyspace, spec, args) {
+    if DropCursor::applies_to(keyspace, spec, args) {
         return call.idempotency.is_none();
     }
     spec.flags.has(Flags::COPIES)
@@ -189,7 +189,7 @@ impl StagingQueue {
             conditions: parts.conditions(),
             since: on.now(),
         };
-        if DropStep::applies_to(on.keyspace(), request.spec, request.args.as_args()) {
+        if DropCursor::applies_to(on.keyspace(), request.spec, request.args.as_args()) {
             return self.index_drops.push(IndexDrop::start(on, writes, request));
         }
         let (db, spec, args) = (request.db, request.spec, request.args.as_args());
@@ -377,7 +377,7 @@ impl StagingQueue {
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
         mut build: Box<StagedWrite>,
-        plan: Plan,
+        plan: StagingPlan,
     ) {
         build.attempts = 0;
         build.step = if plan.pieces.is_empty() {
@@ -423,8 +423,9 @@ impl StagingQueue {
         {
             build.fall_back(on, writes);
         }
-        while let Some((_, request)) =
-            self.waiting.pop_front_if(|(_, it)| on.is_overdue(Progress::Waiting, it.since, false))
+        while let Some((_, request)) = self
+            .waiting
+            .pop_front_if(|(_, it)| on.is_overdue(CommandStage::Waiting, it.since, false))
         {
             request.push(on, writes);
         }

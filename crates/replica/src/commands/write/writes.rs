@@ -8,7 +8,7 @@
 //! | queued | the service state rejects or relays the write | failed, or relayed |
 //! | queued | this node builds an entry, or sends the batch to the leader | [in flight](super::in_flight) |
 //! | in flight | the write's entry is applied | replied to |
-//! | in flight | there is [`LossProof`] that the write is lost | session, or failed |
+//! | in flight | there is [`WriteLossProof`] that the write is lost | session, or failed |
 //! | in flight | a timeout, a snapshot is installed, or the node stops | outcome unknown |
 
 use std::task::Context;
@@ -21,10 +21,10 @@ use quorate_consensus::{NodeId, ProposeError, Term};
 use quorate_env::Mono;
 
 use crate::commands::write::batch::{BatchFromFollower, LocalWriteBatch, PendingWrites, class_of};
-use crate::commands::write::in_flight::{ForwardedBatch, LossProof, LostWrites};
+use crate::commands::write::in_flight::{ForwardedBatch, LostWrites, WriteLossProof};
 use crate::commands::write::inbound::{FollowerBatches, LeaderQueue};
 use crate::context::local::ReplicaContext;
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::service::{Action, CommandClass};
 use crate::context::session::ReplyHandle;
 use crate::encoding::entry;
@@ -189,7 +189,7 @@ impl PendingWrites {
 
     /// Handles the leader's rejection of batch `number`.
     pub(crate) fn refused(&mut self, on: &mut ReplicaContext, number: u64, why: ForwardRefusal) {
-        let mut reclaimed = self.in_flight.reclaim(LossProof::Refused { number });
+        let mut reclaimed = self.in_flight.reclaim(WriteLossProof::Refused { number });
         let Some(ForwardedBatch { mut batch, .. }) = reclaimed.forwarded.pop() else { return };
         let error = match why {
             ForwardRefusal::NotLeader | ForwardRefusal::NeedsSnapshot => {
@@ -217,7 +217,8 @@ impl PendingWrites {
 
     /// Retries or fails the batches of terms before `term`, whose first entry is being applied.
     pub(crate) fn resolve_earlier_terms(&mut self, on: &mut ReplicaContext, term: Term) {
-        let LostWrites { proposed, forwarded } = self.in_flight.reclaim(LossProof::LaterTerm(term));
+        let LostWrites { proposed, forwarded } =
+            self.in_flight.reclaim(WriteLossProof::LaterTerm(term));
         let mut lost = Vec::new();
         for entry in proposed {
             if entry.is_killed {
@@ -271,7 +272,7 @@ impl PendingWrites {
         // Writes that wait behind a script don't time out: the busy threshold limits their wait.
         while !is_trying
             && let Some(since) = self.first().map(|batch| batch.since)
-            && on.is_overdue(Progress::Waiting, since, false)
+            && on.is_overdue(CommandStage::Waiting, since, false)
             && let Some(batch) = self.pop()
         {
             on.take_back(batch.into_commands(), since);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::profile::{ColdnessHistogram, first_cold_class};
+use super::profile::{EvictionHistogram, first_cold_class};
 
 /// A root group without Redis keys may grow by the free memory divided by this.
 const ROOT_GROWTH_PART: u64 = 32;
@@ -47,7 +47,7 @@ struct MemoryRequest {
     least: u64,
     /// The share that the replica gets if the node has enough memory: its usage plus headroom.
     most: u64,
-    profile: Option<ColdnessHistogram>,
+    profile: Option<EvictionHistogram>,
     can_evict: bool,
     is_cut_off: bool,
     is_forking: bool,
@@ -96,7 +96,7 @@ pub(super) struct MemoryRequestHandle {
     pub(super) heeds_cut_off: bool,
     /// The replica's evictable bytes by coldness. `None` without eviction, and while the node has
     /// much free memory.
-    pub(super) profile: Option<ColdnessHistogram>,
+    pub(super) profile: Option<EvictionHistogram>,
     /// True if the replica is a learner that a split is about to turn into a new shard.
     pub(super) is_forking: bool,
 }

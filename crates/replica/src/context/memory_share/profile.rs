@@ -16,7 +16,7 @@ const OUTDATED_DIVISOR: u64 = 32;
 
 /// An estimate of one replica's evictable bytes in each coldness class.
 #[derive(Clone, Debug)]
-pub(crate) struct ColdnessHistogram {
+pub(crate) struct EvictionHistogram {
     /// The bytes in each class, starting with the warmest. The sum is at most `size_bytes`.
     classes: Vec<u64>,
     /// The size of the replica's data, including the keys that cannot be evicted.
@@ -25,7 +25,7 @@ pub(crate) struct ColdnessHistogram {
     changed_bytes: u64,
 }
 
-impl ColdnessHistogram {
+impl EvictionHistogram {
     pub(super) fn new(mut classes: Vec<u64>, size_bytes: u64) -> Self {
         // A single large key in the sample can make the estimate larger than all data.
         let estimate = classes.iter().copied().fold(0, u64::saturating_add);
@@ -84,7 +84,7 @@ impl ColdnessHistogram {
 /// `None` if the histograms show too little evictable data. No estimate may protect data then,
 /// because a wrong estimate would stop eviction.
 pub(super) fn first_cold_class(
-    profiles: &[&ColdnessHistogram],
+    profiles: &[&EvictionHistogram],
     excess_bytes: u64,
 ) -> Option<usize> {
     let evictable: u64 = profiles.iter().map(|profile| profile.bytes_from(0)).sum();

@@ -1,11 +1,11 @@
-//! Schedules the samples that keep a replica's [`ColdnessHistogram`] current. Followers take
+//! Schedules the samples that keep a replica's [`EvictionHistogram`] current. Followers take
 //! samples too, so each node compares its shards without asking their leaders.
 
 use std::time::Duration;
 
 use quorate_env::Mono;
 
-use super::{ColdnessHistogram, MemoryBudget};
+use super::{EvictionHistogram, MemoryBudget};
 use crate::context::jobs::ContextJob;
 use crate::context::local::ReplicaContext;
 
@@ -79,14 +79,14 @@ impl ReplicaContext {
         self.read_elsewhere(move || {
             let classes = frozen.bytes_by_coldness(now_ms, seed);
             ContextJob::ColdnessSampled(
-                classes.map(|classes| ColdnessHistogram::new(classes, size_bytes)),
+                classes.map(|classes| EvictionHistogram::new(classes, size_bytes)),
             )
         });
     }
 
     /// Stores the result of a sample. The node's other replicas see it after the next entry or
     /// tick.
-    pub(crate) fn coldness_sampled(&mut self, profile: ColdnessHistogram) {
+    pub(crate) fn coldness_sampled(&mut self, profile: EvictionHistogram) {
         let now = self.now();
         if let Some(share) = &mut self.memory_share {
             share.sampling = SamplingState::EndedAt(now);

@@ -4,7 +4,7 @@
 use quorate_consensus::Pace;
 use quorate_env::Mono;
 
-use super::{Outage, ServiceState};
+use super::{OutageCause, ServiceState};
 
 /// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
 /// one for the vote itself.
@@ -70,9 +70,9 @@ impl OutageClock {
     /// Returns the state of a node that is not connected to a leader.
     pub(crate) fn state(&self, contact: LeaderContact, pace: Pace) -> ServiceState {
         if contact == LeaderContact::Leaderless && self.leaderless >= change_ticks(pace) {
-            ServiceState::Unavailable(Outage::NoLeader)
+            ServiceState::Unavailable(OutageCause::NoLeader)
         } else if self.cut_off_ticks(pace).is_some() {
-            ServiceState::Unavailable(Outage::LeaderUnreachable)
+            ServiceState::Unavailable(OutageCause::LeaderUnreachable)
         } else {
             ServiceState::Delayed
         }

@@ -6,17 +6,17 @@ use super::*;
 const ROWS: [(&str, &[ServiceState]); 10] = [
     ("Healthy, or the leader's disk is slow", &[ServiceState::Serving]),
     ("Election or leadership transfer", &[ServiceState::Delayed]),
-    ("No leader for a second", &[ServiceState::Unavailable(Outage::NoLeader)]),
+    ("No leader for a second", &[ServiceState::Unavailable(OutageCause::NoLeader)]),
     (
         "Leader unreachable, or no data yet",
         &[
-            ServiceState::Unavailable(Outage::LeaderUnreachable),
-            ServiceState::Unavailable(Outage::CatchingUp),
+            ServiceState::Unavailable(OutageCause::LeaderUnreachable),
+            ServiceState::Unavailable(OutageCause::CatchingUp),
         ],
     ),
     ("The leader or a majority is low on disk space", &[ServiceState::OnlyFreeingSpace]),
     ("The leader's disk is full", &[ServiceState::ReadOnly]),
-    ("One voter is down, another is full", &[ServiceState::Unavailable(Outage::MajorityFull)]),
+    ("One voter is down, another is full", &[ServiceState::Unavailable(OutageCause::MajorityFull)]),
     ("This follower's disk is stalled", &[ServiceState::Relaying(DiskFault::Stalled)]),
     ("This follower is low on disk space", &[ServiceState::Relaying(DiskFault::LowOnSpace)]),
     ("This follower's disk is full", &[ServiceState::Relaying(DiskFault::Full)]),
@@ -36,9 +36,9 @@ fn row(name: &str, state: ServiceState) -> String {
         Action::Reject => "fails",
     });
     let timeout = match state.timeout() {
-        Timeout::Election => "0.4 s",
-        Timeout::Short => "3 s",
-        Timeout::Long => "30 s",
+        TimeoutClass::Election => "0.4 s",
+        TimeoutClass::Short => "3 s",
+        TimeoutClass::Long => "30 s",
     };
     format!("| {name} | {} | {timeout} |\n", actions.join(" | "))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_api::Error;
 use quorate_env::Mono;
 
-use super::{DiskFault, ServiceState, Timeout};
+use super::{DiskFault, ServiceState, TimeoutClass};
 use crate::context::local::ReplicaContext;
 use crate::context::session::ReplyHandle;
 
@@ -20,7 +20,7 @@ const POP_OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How far a command has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum CommandStage {
     Waiting,
     /// The write was proposed or forwarded, and may take effect.
     InFlight,
@@ -31,32 +31,39 @@ pub(crate) enum Progress {
 }
 
 impl ReplicaContext {
-    pub(crate) fn duration(&self, timeout: Timeout) -> Duration {
+    pub(crate) fn duration(&self, timeout: TimeoutClass) -> Duration {
         let configured = self.settings.patience;
         match timeout {
-            Timeout::Election => configured.min(self.election_timeout()),
-            Timeout::Short => configured,
-            Timeout::Long => configured.saturating_mul(LONG_TIMES),
+            TimeoutClass::Election => configured.min(self.election_timeout()),
+            TimeoutClass::Short => configured,
+            TimeoutClass::Long => configured.saturating_mul(LONG_TIMES),
         }
     }
 
     /// Returns the timeout of an ordinary command in the current service state.
-    pub(crate) fn timeout(&self, progress: Progress) -> Duration {
+    pub(crate) fn timeout(&self, progress: CommandStage) -> Duration {
         self.duration(match (self.service.timeout(), progress) {
             // The next leader may still commit the write, and a result is better than none.
-            (Timeout::Election, Progress::InFlight) | (_, Progress::Stalled) => Timeout::Short,
-            (_, Progress::Executing) => Timeout::Long,
-            (timeout, Progress::Waiting | Progress::InFlight) => timeout,
+            (TimeoutClass::Election, CommandStage::InFlight) | (_, CommandStage::Stalled) => {
+                TimeoutClass::Short
+            }
+            (_, CommandStage::Executing) => TimeoutClass::Long,
+            (timeout, CommandStage::Waiting | CommandStage::InFlight) => timeout,
         })
     }
 
     /// Returns whether a command has waited too long. The command of a job queue worker outlasts an
     /// outage, because the worker would abandon its job after an error.
-    pub(crate) fn is_overdue(&self, progress: Progress, since: Mono, is_for_worker: bool) -> bool {
+    pub(crate) fn is_overdue(
+        &self,
+        progress: CommandStage,
+        since: Mono,
+        is_for_worker: bool,
+    ) -> bool {
         // A node that shuts down will execute nothing later, so only the outcome is worth a wait.
-        let can_outlast = progress == Progress::InFlight || !self.is_ending();
+        let can_outlast = progress == CommandStage::InFlight || !self.is_ending();
         let timeout = if is_for_worker && can_outlast {
-            self.duration(Timeout::Long)
+            self.duration(TimeoutClass::Long)
         } else {
             self.timeout(progress)
         };

@@ -10,7 +10,7 @@ use quorate_api::limits::PIPELINE_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    CommandKind, ReplyHandle, SessionState, SharedSession, TAKEN_ALONG_MAX, WideReadCounter,
+    CommandKind, ReplyHandle, ScanReadCounter, SessionState, SharedSession, TAKEN_ALONG_MAX,
 };
 use crate::context::admission::demand::WriteDemand;
 use crate::context::admission::window::{
@@ -89,7 +89,7 @@ impl SessionState {
 
     /// Returns the position of the first write in the session's queue, if the order of commands
     /// allows that write to start now, together with the reads queued before it.
-    pub(super) fn next_write(&self, views: &WideReadCounter) -> Option<usize> {
+    pub(super) fn next_write(&self, views: &ScanReadCounter) -> Option<usize> {
         if self.reads > 0 || self.is_writing_alone || self.has_too_many_replies() {
             return None;
         }
@@ -131,7 +131,7 @@ impl SharedSession {
     }
 
     /// Returns the cost of the session's next queued write, if that write waits only for admission.
-    pub(crate) fn next_write_cost(&self, views: &WideReadCounter) -> Option<u64> {
+    pub(crate) fn next_write_cost(&self, views: &ScanReadCounter) -> Option<u64> {
         let state = self.0.borrow();
         let write = state.held.get(state.next_write(views)?)?;
         Some(state.permits.window.as_ref()?.cost_of(write.demand).into())
@@ -140,7 +140,7 @@ impl SharedSession {
     /// Marks the session as waiting for admission, and returns its key in the admission queue and
     /// the cost of its next write. Returns `None` if the session is already waiting, or has no
     /// write that waits only for admission.
-    pub(crate) fn join_queue(&self, views: &WideReadCounter) -> Option<(UserConnectionKey, u64)> {
+    pub(crate) fn join_queue(&self, views: &ScanReadCounter) -> Option<(UserConnectionKey, u64)> {
         if self.0.borrow().permits.queued_in.is_some() {
             return None;
         }

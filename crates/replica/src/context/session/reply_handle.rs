@@ -6,10 +6,10 @@ use quorate_api::audit::Sender;
 use quorate_api::buffers::{Account, Pool};
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Answer, Error, Reply};
-use quorate_keyspace::ListForm;
+use quorate_keyspace::ListFormat;
 
 use super::{
-    CommandKind, ReplyHandle, SharedSession, WEIGHED_BYTES_MIN, WideReadCounter, bytes_of,
+    CommandKind, ReplyHandle, ScanReadCounter, SharedSession, WEIGHED_BYTES_MIN, bytes_of,
 };
 use crate::context::admission::UserConnectionKey;
 use crate::context::admission::demand::WriteDemand;
@@ -116,7 +116,7 @@ impl ReplyHandle {
         state.is_abandoned = true;
         state.answers.push_back(None);
         let permit = if self.is_placed() {
-            state.place(self.kind, &WideReadCounter::default());
+            state.place(self.kind, &ScanReadCounter::default());
             None
         } else {
             state.begin(self.kind, WriteDemand::default())
@@ -166,7 +166,7 @@ impl ReplyHandle {
     }
 
     /// Returns how this read may return many elements.
-    pub(crate) fn list_form(&self) -> ListForm {
+    pub(crate) fn list_form(&self) -> ListFormat {
         self.session.0.borrow().list_form
     }
 

@@ -152,7 +152,7 @@ mod tests {
 
     use super::*;
     use crate::context::admission::demand::WriteDemand;
-    use crate::context::session::{QueuedCommand, StartDecision, WideReadCounter};
+    use crate::context::session::{QueuedCommand, ScanReadCounter, StartDecision};
     use crate::encoding::entry::{self, AclPreconditions};
 
     const ACL_VERSION: AclVersion = AclVersion(7);
@@ -216,7 +216,7 @@ mod tests {
         first.answer(Err(Error::moved()), 0);
         assert!(session.reject_moved(has_moved));
 
-        let views = WideReadCounter::default();
+        let views = ScanReadCounter::default();
         let (reply_handle, part) = session.release(false, &views).unwrap();
         assert!(part == encode("stays") && session.release(false, &views).is_none());
         reply_handle.answer(Ok(Reply::Ok), 0);

@@ -7,9 +7,9 @@ use quorate_api::audit::Sender;
 
 /// The senders, each with the number of its first command, in ascending order.
 #[derive(Debug, Default)]
-pub(super) struct CommandSenders(Vec<(u64, Rc<Sender>)>);
+pub(super) struct CommandUsers(Vec<(u64, Rc<Sender>)>);
 
-impl CommandSenders {
+impl CommandUsers {
     /// Records `sender` for the commands from number `next` on. Drops the senders that are needed
     /// only for commands before `oldest`, which have been answered.
     pub(super) fn add(&mut self, sender: Sender, oldest: u64, next: u64) {
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn a_command_keeps_its_sender_until_it_is_answered() {
-        let mut senders = CommandSenders::default();
+        let mut senders = CommandUsers::default();
         for (addr, oldest, next) in [("a", 0, 0), ("b", 0, 2), ("c", 2, 5), ("d", 2, 5)] {
             let actor = Actor { protocol: "resp", addr: addr.to_owned(), user: None };
             senders.add(Sender { actor, audit: Audit::default() }, oldest, next);

@@ -53,7 +53,7 @@ fn later_writes_wait_for_a_write_that_runs_alone() {
     second.run_alone();
     hold(&session, CommandKind::Write);
     assert!(second.answer(Ok(Reply::Int(2)), 2).is_some());
-    assert!(session.release(false, &WideReadCounter::default()).is_some());
+    assert!(session.release(false, &ScanReadCounter::default()).is_some());
 }
 
 #[test]
@@ -167,16 +167,16 @@ fn a_read_waits_for_earlier_writes_and_delays_later_commands() {
     let write = go(&session, CommandKind::Write);
     hold(&session, READ);
     hold(&session, CommandKind::Write);
-    assert!(session.release(false, &WideReadCounter::default()).is_none());
+    assert!(session.release(false, &ScanReadCounter::default()).is_none());
     let session = write.answer(Ok(Reply::Ok), 1).unwrap();
-    let (read, _) = session.release(false, &WideReadCounter::default()).unwrap();
+    let (read, _) = session.release(false, &ScanReadCounter::default()).unwrap();
     assert_eq!(read.kind(), READ);
     assert!(
-        session.release(false, &WideReadCounter::default()).is_none(),
+        session.release(false, &ScanReadCounter::default()).is_none(),
         "the write behind it waits for the read"
     );
     let session = read.answer(Ok(Reply::Nil), 1).unwrap();
-    let (write, _) = session.release(false, &WideReadCounter::default()).unwrap();
+    let (write, _) = session.release(false, &ScanReadCounter::default()).unwrap();
     assert!(write.kind().is_write());
     assert!(write.answer(Ok(Reply::Ok), 2).is_none());
     assert_eq!(answers(&session), [Reply::Ok, Reply::Nil, Reply::Ok]);
@@ -185,12 +185,12 @@ fn a_read_waits_for_earlier_writes_and_delays_later_commands() {
 /// Holds a read, and immediately places it between writes, as an unsent write batch allows.
 fn place(session: &SharedSession) -> ReplyHandle {
     hold(session, READ);
-    session.release(true, &WideReadCounter::default()).unwrap().0
+    session.release(true, &ScanReadCounter::default()).unwrap().0
 }
 
 #[test]
 fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
-    let (views, [one, other]) = (WideReadCounter::default(), <[SharedSession; 2]>::default());
+    let (views, [one, other]) = (ScanReadCounter::default(), <[SharedSession; 2]>::default());
     let place_wide = |session: &SharedSession| {
         hold(session, WIDE);
         session.release(true, &views).map(|(reply_handle, _)| reply_handle)
@@ -211,10 +211,10 @@ fn a_read_behind_an_unsent_write_joins_its_batch_and_delays_no_command() {
     let second = go(&session, CommandKind::Write);
     assert!(read.is_placed() && !first.is_placed());
     hold(&session, ALONE);
-    assert!(session.release(true, &WideReadCounter::default()).is_none(), "this one runs a script");
+    assert!(session.release(true, &ScanReadCounter::default()).is_none(), "this one runs a script");
     hold(&session, READ);
     assert!(
-        session.release(true, &WideReadCounter::default()).is_none(),
+        session.release(true, &ScanReadCounter::default()).is_none(),
         "nobody goes before what is held"
     );
     for (reply_handle, reply) in [(first, Reply::Ok), (read, Reply::Nil)] {
@@ -223,8 +223,8 @@ fn a_read_behind_an_unsent_write_joins_its_batch_and_delays_no_command() {
     let session = second.answer(Ok(Reply::Ok), 1).unwrap();
     assert_eq!(answers(&session), [Reply::Ok, Reply::Nil, Reply::Ok]);
     let released = [
-        session.release(true, &WideReadCounter::default()).unwrap().0,
-        session.release(true, &WideReadCounter::default()).unwrap().0,
+        session.release(true, &ScanReadCounter::default()).unwrap().0,
+        session.release(true, &ScanReadCounter::default()).unwrap().0,
     ];
     assert!(
         released.iter().all(|read| !read.is_placed()),
@@ -237,10 +237,10 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
     let session = SharedSession::default();
     let gone = go(&session, CommandKind::Write);
     for kind in [READ, READ, CommandKind::Write] {
-        assert!(session.release_with_reads(&WideReadCounter::default()).is_none());
+        assert!(session.release_with_reads(&ScanReadCounter::default()).is_none());
         hold(&session, kind);
     }
-    let (reads, write) = session.release_with_reads(&WideReadCounter::default()).unwrap();
+    let (reads, write) = session.release_with_reads(&ScanReadCounter::default()).unwrap();
     assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
     // Nothing is held any more.
@@ -250,7 +250,7 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
         hold(&session, kind);
     }
     assert!(
-        session.release_with_reads(&WideReadCounter::default()).is_none(),
+        session.release_with_reads(&ScanReadCounter::default()).is_none(),
         "one of them can't be placed"
     );
     drop(writes);
@@ -261,8 +261,8 @@ fn a_write_does_not_overtake_a_read_that_runs_outside_a_batch() {
     let session = SharedSession::default();
     let read = go(&session, READ);
     hold(&session, CommandKind::Write);
-    assert!(session.release_with_reads(&WideReadCounter::default()).is_none());
-    assert!(session.release(true, &WideReadCounter::default()).is_none());
+    assert!(session.release_with_reads(&ScanReadCounter::default()).is_none());
+    assert!(session.release(true, &ScanReadCounter::default()).is_none());
     drop(read);
 }
 
@@ -313,8 +313,8 @@ fn no_write_starts_while_the_client_has_not_collected_large_replies() {
     let large = Reply::Bulk(vec![0; quorate_api::limits::PIPELINE_BYTES_MAX].into());
     drop(go(&session, CommandKind::Write).answer(Ok(large), 1));
     hold(&session, CommandKind::Write);
-    assert!(session.join_queue(&WideReadCounter::default()).is_none());
-    assert!(session.release(false, &WideReadCounter::default()).is_none());
+    assert!(session.join_queue(&ScanReadCounter::default()).is_none());
+    assert!(session.release(false, &ScanReadCounter::default()).is_none());
     assert_eq!(answers(&session).len(), 1);
-    assert!(session.release(false, &WideReadCounter::default()).is_some());
+    assert!(session.release(false, &ScanReadCounter::default()).is_some());
 }

@@ -19,7 +19,7 @@ use quorate_env::Mono;
 use super::{CommandKind, QueuedCommand, ReplyHandle, SessionState, SharedSession};
 use crate::context::admission::demand::WriteDemand;
 use crate::context::local::ReplicaContext;
-use crate::context::service::timeouts::Progress;
+use crate::context::service::timeouts::CommandStage;
 use crate::context::service::{Action, CommandClass};
 use crate::encoding::entry;
 
@@ -27,7 +27,7 @@ const OVERTAKEN: &str = "a later command of this connection has overtaken this c
     did not reach the leader; retry";
 
 #[derive(Debug, Default)]
-pub(super) struct Wait {
+pub(super) struct SuspensionState {
     pub(super) is_suspended: bool,
     /// True while the session is in [`ReplicaContext::waiting`].
     is_listed: bool,
@@ -64,7 +64,7 @@ impl SessionState {
         }
         let Some(first) = self.held.iter().find(|held| held.needs_leader()) else { return };
         let is_for_worker = self.is_for_worker(first.number, first.kind);
-        if !on.is_overdue(Progress::Waiting, self.wait.since, is_for_worker) {
+        if !on.is_overdue(CommandStage::Waiting, self.wait.since, is_for_worker) {
             return;
         }
         // Fail the later commands too, or a pipeline would wait once for each command.
@@ -152,7 +152,7 @@ impl ReplicaContext {
         since: Mono,
         error: &Error,
     ) {
-        if self.is_overdue(Progress::Waiting, since, reply_handle.is_for_worker()) {
+        if self.is_overdue(CommandStage::Waiting, since, reply_handle.is_for_worker()) {
             self.expire(reply_handle, since, error);
         } else {
             self.take_back(vec![(reply_handle, part.to_vec())], since);

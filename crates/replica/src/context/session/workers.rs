@@ -20,9 +20,9 @@ use super::{CommandKind, ReplyHandle, SessionState, SharedSession};
 
 /// Identifies the user and the host of a Redis connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ClientKey(u64);
+struct ApplicationKey(u64);
 
-impl ClientKey {
+impl ApplicationKey {
     fn of(actor: &Actor) -> Option<Self> {
         if actor.protocol != "resp" {
             return None;
@@ -36,13 +36,13 @@ impl ClientKey {
 /// The number of jobs in progress, for each application that has any. All client sessions of a
 /// replica share these counts.
 #[derive(Debug, Default)]
-pub(crate) struct JobCounts(RefCell<BTreeMap<ClientKey, usize>>);
+pub(crate) struct JobCounts(RefCell<BTreeMap<ApplicationKey, usize>>);
 
 /// Counts one job as in progress until it is dropped.
 #[derive(Debug)]
 struct JobGuard {
     counts: Rc<JobCounts>,
-    application: ClientKey,
+    application: ApplicationKey,
 }
 
 impl Drop for JobGuard {
@@ -57,18 +57,18 @@ impl Drop for JobGuard {
 
 /// One session's relation to the jobs of its application.
 #[derive(Debug, Default)]
-pub(super) struct Worker {
+pub(super) struct JobWorkerState {
     /// `None` for the node's own sessions.
     counts: Option<Rc<JobCounts>>,
-    application: Option<ClientKey>,
+    application: Option<ApplicationKey>,
     job: Option<JobGuard>,
     /// One more than the number of the last command that was submitted during a job.
     commands_until: u64,
 }
 
-impl Worker {
+impl JobWorkerState {
     pub(super) fn identify(&mut self, actor: &Actor) {
-        self.application = ClientKey::of(actor);
+        self.application = ApplicationKey::of(actor);
     }
 
     pub(super) fn begin_job(&mut self) {

@@ -5,7 +5,7 @@ use quorate_api::scope::Scope;
 use quorate_api::{Args, Spec};
 use quorate_consensus::Group;
 use quorate_consensus::log::LogEntry;
-use quorate_keyspace::DropStep;
+use quorate_keyspace::DropCursor;
 
 use crate::encoding::entry::{EntryDecodeError, Part, PartDecoder};
 use crate::encoding::members::ConfChangeMetadata;
@@ -42,7 +42,7 @@ impl LoggedWrite<'_> {
     /// Returns whether this write continues an earlier FT.DROPINDEX. To undo that command, a
     /// restore must stop before its first step.
     pub fn is_continuation(&self) -> bool {
-        DropStep::is_continuation(self.spec, self.args)
+        DropCursor::is_continuation(self.spec, self.args)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_api::OwnedCall;
 use quorate_engine::{DeferReason, EngineError};
-use quorate_keyspace::Budget;
+use quorate_keyspace::ReadBudget;
 
 use super::world::ReplicaFixture;
 
@@ -49,7 +49,7 @@ fn a_running_read_stops_at_its_next_record_when_it_is_cancelled() {
     for line in ["KEYS *", "HGETALL hash", "FT.SEARCH index *"] {
         let call = OwnedCall::new(line.split(' ')).unwrap();
         let cancelled = Arc::new(AtomicBool::new(false));
-        let budget = Budget::of_an_entry().cancelled_by(Arc::clone(&cancelled));
+        let budget = ReadBudget::of_an_entry().cancelled_by(Arc::clone(&cancelled));
         let read = || view.read(&budget, view.timestamp_ms(), 0, call.spec, call.args.as_args());
         assert!(read().is_ok(), "{line}");
         cancelled.store(true, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use quorate_api::{Answer, OwnedCall, Reply, Transaction};
 use quorate_consensus::{CommittedEntry, EntryBody, Index, NodeId, Term};
 use quorate_engine::MemoryEngine;
 
-use quorate_keyspace::{Budget, Read};
+use quorate_keyspace::{ReadBudget, ReadOutcome};
 
 use super::*;
 use crate::encoding::entry;
@@ -121,9 +121,9 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
         };
         let mut read = None;
         each_command(&placed.part, |one, args| {
-            read = placed.view.read(&Budget::of_a_lane(), 0, one.db, one.spec, args).ok();
+            read = placed.view.read(&ReadBudget::of_a_lane(), 0, one.db, one.spec, args).ok();
         });
-        let Some(Read::Reply(reply)) = read else { panic!("{read:?}") };
+        let Some(ReadOutcome::Reply(reply)) = read else { panic!("{read:?}") };
         Ok(reply)
     };
     let from_views: Vec<_> =

@@ -43,7 +43,7 @@ fn lock(receiver: &Mutex<Receiver<SnapshotSink>>) -> MutexGuard<'_, Receiver<Sna
 }
 
 /// The most recent response that told a sender whether its snapshot has arrived.
-struct LastTransferResponse {
+struct LastTransferAck {
     to: NodeId,
     transfer: u64,
     arrived: bool,
@@ -70,7 +70,7 @@ pub(crate) struct SnapshotReceiver {
     pub(crate) arriving: Option<(u64, Option<u64>)>,
     /// The received state that was offered to Raft, and is waiting to be installed.
     restored: Option<Box<RestoredState>>,
-    answer: Option<LastTransferResponse>,
+    answer: Option<LastTransferAck>,
     pub(crate) installed: u64,
 }
 
@@ -185,7 +185,7 @@ impl SnapshotReceiver {
         let end = log_end(on);
         // If the log has grown since the response, the leader has received it and needs no
         // repetition.
-        let open = |answer: &&mut LastTransferResponse| answer.to == node && answer.end >= end;
+        let open = |answer: &&mut LastTransferAck| answer.to == node && answer.end >= end;
         if let Some(answer) = self.answer.as_mut().filter(open) {
             answer.is_lost = true;
         }
@@ -228,8 +228,7 @@ impl SnapshotReceiver {
         }
         let offered = self.restored.as_ref().map(|restored| restored.mark.index);
         let end = log_end(on).max(offered.unwrap_or_default());
-        self.answer =
-            Some(LastTransferResponse { to: from, transfer, arrived, is_lost: true, end });
+        self.answer = Some(LastTransferAck { to: from, transfer, arrived, is_lost: true, end });
         self.repeat_lost_answer(on);
     }
 

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use quorate_api::Figures;
 
 use super::{InfoData, InfoLines};
-use crate::diagnostics::sight::{DataCategory, ViewPermissions};
+use crate::diagnostics::sight::{DiagnosticKind, ViewPermissions};
 
 const POOL_METRICS: [&str; 3] =
     ["buffer_pool_used_bytes", "buffer_pool_limit_bytes", "buffer_pool_evictions_total"];
 
 pub(super) fn describe(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let access = &facts.session.access;
-    let (shows_users, own) = (ViewPermissions::of(access).has(DataCategory::Users), access.name());
+    let (shows_users, own) =
+        (ViewPermissions::of(access).has(DiagnosticKind::Users), access.name());
     // The metric's label escapes special characters in a user name. A label with a backslash may
     // therefore stand for another user, even if it equals this user's name.
     let is_own = |user: &str| user.as_bytes() == own && !user.contains('\\');

@@ -16,13 +16,13 @@ use quorate_node::shards::Layout;
 
 use super::target;
 use crate::machine::overview::{ClusterOverview, data_size};
-use crate::machine::placement::{Cluster, Shard, Shortage};
+use crate::machine::placement::{Cluster, RejectReason, Shard};
 
 pub(super) const DESPITE_EVICTION: &str = "even if all cache keys are evicted";
 
 /// The nodes that could store the shard that a split creates, with their limits and current shards.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Capacity {
+pub(super) struct CapacityModel {
     cluster: Cluster,
     /// The size and voters of the root group, whose data the first split copies.
     root: Shard,
@@ -34,7 +34,7 @@ pub(super) fn evicts_listed_keys(overview: &ClusterOverview) -> bool {
     overview.root.eviction.policy.evicts() && overview.root.can_evict_caches.is_some()
 }
 
-impl Capacity {
+impl CapacityModel {
     pub(super) fn of(overview: &ClusterOverview) -> Self {
         let mut cluster = overview.cluster();
         let voters = overview.voters(ShardId::ROOT);
@@ -101,13 +101,13 @@ impl Capacity {
         }
         let shard = self.cluster.shards.get(&parent).unwrap_or(&self.root);
         self.cluster.machines_for_child(shard).map_err(|lacks| {
-            let shortages = Shortage::all_in(&lacks);
+            let shortages = RejectReason::all_in(&lacks);
             let way_out = match (parent, self.has_placement) {
-                _ if shortages.contains(&Shortage::NotReported) => "Retry in a moment",
-                _ if shortages == [Shortage::Unreachable] => {
+                _ if shortages.contains(&RejectReason::NotReported) => "Retry in a moment",
+                _ if shortages == [RejectReason::Unreachable] => {
                     "Bring the node back online, or replace it"
                 }
-                (ShardId::ROOT, _) if shortages.contains(&Shortage::Memory) => &format!(
+                (ShardId::ROOT, _) if shortages.contains(&RejectReason::Memory) => &format!(
                     "Before the first split, every member stores all keys, so adding nodes does \
                      not help. Raise the memory limit while the cluster grows, with {}. If the \
                      hosts do not have that much memory, replace them with larger hosts, or with \
@@ -129,7 +129,7 @@ impl Capacity {
                  {lacks}. {way_out}",
                 parent.name()
             );
-            if shard.kept_bytes.is_some() && shortages.contains(&Shortage::Memory) {
+            if shard.kept_bytes.is_some() && shortages.contains(&RejectReason::Memory) {
                 format!("{DESPITE_EVICTION}, {why}")
             } else {
                 why
@@ -193,20 +193,21 @@ mod tests {
     use quorate_api::shards::ShardMap;
 
     use super::*;
-    use crate::machine::placement::Host;
+    use crate::machine::placement::NodeModel;
 
     const GIB: u64 = 1 << 30;
 
     /// Builds a cluster of `machines` nodes with 10 GiB of memory each. The first three nodes store
     /// one shard of size `bytes`.
-    fn capacity(machines: usize, bytes: u64) -> Capacity {
+    fn capacity(machines: usize, bytes: u64) -> CapacityModel {
         let names = Vec::from_iter((1..=machines).map(|number| format!("n{number}")));
-        let host = Host { memory_bytes: 10 * GIB, disk_bytes: 1000 * GIB, ..Host::default() };
+        let host =
+            NodeModel { memory_bytes: 10 * GIB, disk_bytes: 1000 * GIB, ..NodeModel::default() };
         let hosts = names.iter().map(|name| (name.clone(), host.clone())).collect();
         let shard = Shard { bytes, voters: names[..3].to_vec(), ..Shard::default() };
         let shards = [(ShardId::FIRST, shard)].into();
         let cluster = Cluster { hosts, shards, voters: 3, lead_in: None };
-        Capacity { cluster, has_placement: true, ..Capacity::default() }
+        CapacityModel { cluster, has_placement: true, ..CapacityModel::default() }
     }
 
     fn goal(wanted_shards: u16) -> Layout {

@@ -10,18 +10,18 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::shards::Layout;
 
-use super::capacity::{Capacity, DESPITE_EVICTION, evicts_listed_keys};
+use super::capacity::{CapacityModel, DESPITE_EVICTION, evicts_listed_keys};
 use super::{IMPORTING, SWITCHING, is_importing, target};
 use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
-use crate::machine::{Machine, run_on};
+use crate::machine::{ShardHost, run_on};
 
 /// The context in which this node validates a request to add shards.
 pub(super) struct Validator<'a> {
     pub(super) env: &'a Env,
     pub(super) root: &'a Node,
     /// `None` until the root group has a shard layout.
-    pub(super) machine: Option<&'a Machine>,
+    pub(super) machine: Option<&'a ShardHost>,
     /// Skip the checks that an operator may override.
     pub(super) is_forced: bool,
 }
@@ -63,14 +63,16 @@ impl Validator<'_> {
                 other => return Err(unexpected(&other)),
             }
         }
-        if let Some(why) = self.shortfall(Capacity::of(&overview), next).await {
+        if let Some(why) = self.shortfall(CapacityModel::of(&overview), next).await {
             return Ok(Some(why));
         }
-        let mut eviction = self.shortfall(Capacity::without_eviction(&overview), next).await;
+        let mut eviction = self.shortfall(CapacityModel::without_eviction(&overview), next).await;
         if eviction.is_some() && evicts_listed_keys(&overview) {
             // The operator has declared the listed keys disposable, but all other keys must fit.
             let kept = self.kept_bytes(&overview).await?;
-            if let Some(why) = self.shortfall(Capacity::with_sizes(&overview, &kept), next).await {
+            if let Some(why) =
+                self.shortfall(CapacityModel::with_sizes(&overview, &kept), next).await
+            {
                 return Ok(Some(format!("{DESPITE_EVICTION}, {why}")));
             }
             eviction = None;
@@ -111,15 +113,17 @@ impl Validator<'_> {
         if let Some(why) = self.index_conflict(overview, spread).await? {
             return Ok(Some(why));
         }
-        let shortfall = |capacity: Capacity| capacity.machines_for_child(plan.parent).err();
-        let Some(why) = shortfall(Capacity::without_eviction(overview)) else { return Ok(None) };
+        let shortfall = |capacity: CapacityModel| capacity.machines_for_child(plan.parent).err();
+        let Some(why) = shortfall(CapacityModel::without_eviction(overview)) else {
+            return Ok(None);
+        };
         if !evicts_listed_keys(overview) {
             // The split waits for space, unless the policy would evict any keys to make room.
             let advice = "Or list the keys that may be evicted, with `quorate cache add`";
             return Ok(overview.root.eviction.policy.evicts().then(|| format!("{why}. {advice}")));
         }
         let kept = self.kept_bytes(overview).await?;
-        let why = shortfall(Capacity::with_sizes(overview, &kept));
+        let why = shortfall(CapacityModel::with_sizes(overview, &kept));
         Ok(why.map(|why| format!("{DESPITE_EVICTION}, {why}")))
     }
 
@@ -146,7 +150,7 @@ impl Validator<'_> {
         Ok(self.root.index_conflict(&next))
     }
 
-    fn machine(&self) -> Result<&Machine, Error> {
+    fn machine(&self) -> Result<&ShardHost, Error> {
         self.machine.ok_or_else(|| Error::not_applied(SWITCHING))
     }
 
@@ -170,7 +174,7 @@ impl Validator<'_> {
         Ok(())
     }
 
-    async fn shortfall(&self, mut capacity: Capacity, next: &Layout) -> Option<String> {
+    async fn shortfall(&self, mut capacity: CapacityModel, next: &Layout) -> Option<String> {
         let next = next.clone();
         let lane = self.env.tasks.lane("placement");
         run_on(&*lane, move || capacity.check_growth(&next).err()).await

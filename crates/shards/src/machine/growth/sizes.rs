@@ -11,7 +11,7 @@ use quorate_api::shards::{ShardId, Slots};
 
 use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
-use crate::machine::{Machine, OperationKey};
+use crate::machine::{OperationKey, ShardHost};
 
 /// A shard with less data than this is ranked and split by slot count instead of by data size,
 /// because so few keys do not predict the distribution of future keys.
@@ -26,7 +26,7 @@ pub(super) type Sizes = BTreeMap<ShardId, u64>;
 
 /// Returns the sampled shard sizes. If samples are missing, requests them in the background and
 /// returns `None`, or an error message if a shard cannot be sampled.
-pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option<Sizes>, String> {
+pub(super) fn of(machine: &ShardHost, overview: &ClusterOverview) -> Result<Option<Sizes>, String> {
     let mut sizes = Sizes::new();
     let mut unsampled = Vec::new();
     let mut failure = None;
@@ -70,7 +70,7 @@ pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option
     leaderless.or(failure).map_or(Ok(None), Err)
 }
 
-impl Machine {
+impl ShardHost {
     /// Returns the highest-numbered slots of `slots` that together contain about half of the data
     /// in `shard`.
     pub(super) async fn upper_half(&self, shard: ShardId, slots: Slots) -> Result<Slots, Error> {

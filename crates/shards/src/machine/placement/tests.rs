@@ -11,7 +11,7 @@ fn cluster(zones: &[&str], shards: u16) -> Cluster {
         let zone = (*zone).to_owned();
         let memory_bytes = u64::MAX;
         let disk_bytes = u64::MAX;
-        (format!("n{number}"), Host { zone, memory_bytes, disk_bytes, ..Host::default() })
+        (format!("n{number}"), NodeModel { zone, memory_bytes, disk_bytes, ..NodeModel::default() })
     };
     let voters = ["n0", "n1", "n2"].map(str::to_owned).to_vec();
     let shard = Shard { bytes: GIB, replicas: voters.clone(), voters, ..Shard::default() };
@@ -24,7 +24,7 @@ fn cluster(zones: &[&str], shards: u16) -> Cluster {
     }
 }
 
-fn host<'a>(cluster: &'a mut Cluster, name: &str) -> &'a mut Host {
+fn host<'a>(cluster: &'a mut Cluster, name: &str) -> &'a mut NodeModel {
     cluster.hosts.get_mut(name).unwrap()
 }
 
@@ -206,7 +206,7 @@ fn a_replaced_node_leaves_a_shard_in_which_its_healthy_successor_already_votes()
     for (eligibility, expected) in [(Eligibility::Eligible, 3), (Eligibility::Unavailable, 4)] {
         let names = ["old", "new", "a", "b"].map(str::to_owned);
         let mut cluster = Cluster { voters: 5, ..Cluster::default() };
-        cluster.hosts.extend(names.clone().map(|name| (name, Host::default())));
+        cluster.hosts.extend(names.clone().map(|name| (name, NodeModel::default())));
         cluster.shards.insert(ShardId(1), Shard { voters: names.into(), ..Shard::default() });
         cluster.hosts.get_mut("new").unwrap().eligibility = eligibility;
         let old = cluster.hosts.get_mut("old").unwrap();

@@ -10,8 +10,8 @@ use quorate_api::namespace::Namespaces;
 use quorate_api::{AdminReply, AdminRequest, Error};
 use quorate_env::Mono;
 use quorate_node::shards::links::{
-    DecodeError, Position, Start, WireReader, decode_outcome, decode_request, encode_outcome,
-    encode_request, failure, put_bytes, put_varint,
+    DecodeError, Position, StartPosition, WireReader, decode_outcome, decode_request,
+    encode_outcome, encode_request, failure, put_bytes, put_varint,
 };
 
 use super::{Item, PartRequest, ShardRequest};
@@ -78,7 +78,7 @@ impl ShardRequest {
                 }
                 out
             }
-            Self::KeyEvents(Start { after, since, is_exact }) => {
+            Self::KeyEvents(StartPosition { after, since, is_exact }) => {
                 let mut out = tagged(KEY_EVENTS, &[after.index, after.chunk, is_exact.into()]);
                 put_option(&mut out, since, |out, since| put_time(out, now.since(since)));
                 out
@@ -116,7 +116,7 @@ impl ShardRequest {
                 },
                 is_remote: true,
             }),
-            KEY_EVENTS => Self::KeyEvents(Start {
+            KEY_EVENTS => Self::KeyEvents(StartPosition {
                 after: Position { index: reader.varint()?, chunk: reader.varint()? },
                 is_exact: reader.bool()?,
                 since: read_option(reader, read_time)?
@@ -254,7 +254,8 @@ mod tests {
     fn requests_round_trip_and_a_decoded_time_is_never_later_than_the_original() {
         let at = |seconds| Mono(Duration::from_secs(seconds));
         let after = Position { index: 9, chunk: u64::MAX };
-        let events = |since| ShardRequest::KeyEvents(Start { after, since, is_exact: true });
+        let events =
+            |since| ShardRequest::KeyEvents(StartPosition { after, since, is_exact: true });
         let wait = AdminRequest::Wait { index: 7, replicas: 2, timeout_ms: 1000 };
         assert_eq!(ShardRequest::Admin(wait.clone()).encode(at(0)), b"\x03\x07\x02\xe8\x07");
         let log = AdminRequest::ListLog { before: 5, limit: 3 };

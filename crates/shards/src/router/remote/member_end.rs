@@ -22,7 +22,7 @@ use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent, RemoteReport
 use super::pump::{FramedLink, LARGE_BYTES};
 use super::request_codec::RouterMessage;
 use crate::router::exchange::{
-    BoxedRequest, Event, Exchange, Request, Reservation, Response, SessionId, SessionSettings,
+    BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionSettings, UnreadBytesGuard,
 };
 
 /// The member stops reading from the connection while this many bytes of requests are waiting to be
@@ -35,18 +35,18 @@ const EVENTS_MAX: usize = 1024;
 /// client's node.
 const FLUSHES_MAX: usize = ENTRY_COMMANDS_MAX / 16;
 
-pub(super) struct MemberEnd {
+pub(super) struct MemberEndpoint {
     pump: FramedLink<RouterMessage>,
     exchange: Arc<Exchange>,
     events: VecDeque<(SessionId, Event)>,
     /// The memory reservations of large responses that clients have not read yet, by ticket number.
     /// The router returns a response's ticket when the client has read the response.
-    reservations: BTreeMap<usize, Reservation>,
+    reservations: BTreeMap<usize, UnreadBytesGuard>,
     /// The ticket numbers of the large responses in the message that is currently being sent.
     sending: std::ops::Range<usize>,
     /// The memory reservations of the cache invalidations in the message that is currently being
     /// sent.
-    invalidations: Vec<Reservation>,
+    invalidations: Vec<UnreadBytesGuard>,
     flushes: Arc<AuditBuffer>,
     /// The checks of blocked clients that the router has not answered yet, oldest first.
     probes: VecDeque<oneshot::Sender<bool>>,
@@ -96,12 +96,12 @@ impl Sink for AuditBuffer {
 
 /// A proxy for a blocked client on the router's node.
 #[derive(Debug)]
-struct RemoteRecipient {
+struct BlockedClientProxy {
     session: SessionId,
     exchange: Weak<Exchange>,
 }
 
-impl RemoteRecipient {
+impl BlockedClientProxy {
     fn send(&self, event: Event) {
         if let Some(exchange) = self.exchange.upgrade() {
             exchange.update_and_wake(|state| {
@@ -112,7 +112,7 @@ impl RemoteRecipient {
     }
 }
 
-impl Recipient for RemoteRecipient {
+impl Recipient for BlockedClientProxy {
     fn check(&self) -> ClientPresence {
         let (sender, answer) = oneshot::channel();
         self.send(Event::Probe(sender));
@@ -124,7 +124,7 @@ impl Recipient for RemoteRecipient {
     }
 }
 
-impl MemberEnd {
+impl MemberEndpoint {
     pub(super) fn new(pump: FramedLink<RouterMessage>, exchange: Arc<Exchange>) -> Self {
         let flushes = Arc::new(AuditBuffer {
             records: Mutex::default(),
@@ -223,7 +223,7 @@ impl MemberEnd {
             }
             BoxedRequest::Recipient(recipient) => {
                 let exchange = Arc::downgrade(&self.exchange);
-                *recipient = Some(Arc::new(RemoteRecipient { session, exchange }));
+                *recipient = Some(Arc::new(BlockedClientProxy { session, exchange }));
             }
             _ => {}
         }

@@ -35,17 +35,17 @@ use crate::router::exchange::{
 /// | `Probing` | the member answers the probe | `Active` |
 /// | `Probing` | the next heartbeat is due before the member answers | closed |
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+enum LinkState {
     Active,
     Idle,
     Probing,
 }
 
-pub(super) struct RouterEnd {
+pub(super) struct RouterEndpoint {
     pump: FramedLink<MemberMessage>,
     /// A weak reference, so that the router can close the connection by dropping the exchange.
     exchange: Weak<Exchange>,
-    mode: Mode,
+    mode: LinkState,
     /// The number of outstanding responses for each session that has any, by session index and
     /// generation.
     outstanding: BTreeMap<(usize, u64), usize>,
@@ -76,7 +76,7 @@ fn session_key(id: SessionId) -> (usize, u64) {
     (id.index, id.generation)
 }
 
-impl RouterEnd {
+impl RouterEndpoint {
     pub(super) fn new(
         pump: FramedLink<MemberMessage>,
         exchange: &Arc<Exchange>,
@@ -86,7 +86,7 @@ impl RouterEnd {
         Self {
             pump,
             exchange: Arc::downgrade(exchange),
-            mode: Mode::Active,
+            mode: LinkState::Active,
             outstanding: BTreeMap::new(),
             tracking: BTreeSet::new(),
             recipients: BTreeMap::new(),
@@ -127,7 +127,7 @@ impl RouterEnd {
         }
         loop {
             let is_beat_due = self.pump.is_beat_due(cx)?;
-            if is_beat_due && self.mode == Mode::Probing {
+            if is_beat_due && self.mode == LinkState::Probing {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
             let is_flushed = self.pump.flush(cx)?;
@@ -136,20 +136,20 @@ impl RouterEnd {
                 state.relay_waker = Some(cx.waker().clone());
                 self.released_tickets.append(&mut state.woken);
                 let has_work = !state.batches.is_empty() || !self.released_tickets.is_empty();
-                let can_send = is_flushed && self.mode == Mode::Active;
+                let can_send = is_flushed && self.mode == LinkState::Active;
                 let batch = if can_send { state.batches.pop_front() } else { None };
                 (batch, has_work)
             };
             match self.mode {
                 _ if !is_flushed => return Poll::Pending,
-                Mode::Active if has_work => self.send(batch.unwrap_or_default()),
-                Mode::Active if is_beat_due => self.heartbeat_or_go_idle(exchange),
-                Mode::Idle if has_work => {
-                    self.mode = Mode::Probing;
+                LinkState::Active if has_work => self.send(batch.unwrap_or_default()),
+                LinkState::Active if is_beat_due => self.heartbeat_or_go_idle(exchange),
+                LinkState::Idle if has_work => {
+                    self.mode = LinkState::Probing;
                     self.pump.connection.wake();
                     self.pump.connection.send(RouterMessage::Wake.encode());
                 }
-                Mode::Active | Mode::Idle | Mode::Probing => return Poll::Pending,
+                LinkState::Active | LinkState::Idle | LinkState::Probing => return Poll::Pending,
             }
         }
     }
@@ -160,7 +160,7 @@ impl RouterEnd {
         if has_requests || !self.outstanding.is_empty() || !self.tracking.is_empty() {
             return self.pump.connection.send(Bytes::new());
         }
-        self.mode = Mode::Idle;
+        self.mode = LinkState::Idle;
         self.pump.connection.rest();
         self.pump.connection.send(RouterMessage::Rest.encode());
         exchange.lock().report.running = None;
@@ -208,8 +208,8 @@ impl RouterEnd {
     }
 
     fn on_message(&mut self, exchange: &Arc<Exchange>, message: MemberMessage) {
-        if message.answers_probe && self.mode == Mode::Probing {
-            self.mode = Mode::Active;
+        if message.answers_probe && self.mode == LinkState::Probing {
+            self.mode = LinkState::Active;
         }
         self.is_leaving |= message.is_leaving;
         if !message.events.is_empty() {
@@ -299,7 +299,7 @@ impl RouterEnd {
     }
 }
 
-impl Drop for RouterEnd {
+impl Drop for RouterEndpoint {
     fn drop(&mut self) {
         if self.outstanding.keys().any(|session| self.recipients.contains_key(session))
             && let Some(receipt) = self.receipt.take()

@@ -115,13 +115,14 @@ impl Link {
             [near, far].map(|it| Connection::new(&env, it.unwrap(), BEAT, LARGEST_MESSAGE_BYTES));
         let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
         let applied_index = Arc::default();
-        let near = RouterEnd::new(
+        let near = RouterEndpoint::new(
             FramedLink::new(&env, near, Arc::default()),
             &router,
             Arc::clone(&applied_index),
             None,
         );
-        let far = MemberEnd::new(FramedLink::new(&env, far, Arc::default()), Arc::clone(&relay));
+        let far =
+            MemberEndpoint::new(FramedLink::new(&env, far, Arc::default()), Arc::clone(&relay));
         let tasks: [Task; 2] = [Box::pin(near.run()), Box::pin(far.run(|| 77))];
         let tasks = tasks.into_iter().map(|task| (task, Arc::new(WakeFlag(true.into())))).collect();
         Self { router, relay, applied_index, tasks, network, runtime }

@@ -22,7 +22,7 @@ use quorate_api::{
     Transaction,
 };
 
-use crate::router::group::{Group, Report, RootServices};
+use crate::router::group::{GroupMember, MemberReport, RootServices};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -318,7 +318,7 @@ impl RootServices for Member {
     fn free(&self, _: Box<dyn Send>) {}
 }
 
-impl Group for Member {
+impl GroupMember for Member {
     fn was_removed(&self) -> bool {
         false
     }
@@ -334,8 +334,8 @@ impl Group for Member {
         quorate_api::buffers::Pool::with_limit(quorate_api::limits::BUFFER_POOL_BYTES_MIN)
     }
 
-    fn report(&self) -> Report {
-        Report::default()
+    fn report(&self) -> MemberReport {
+        MemberReport::default()
     }
     fn has_leader(&self) -> bool {
         true

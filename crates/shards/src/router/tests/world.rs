@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use super::members::{Cluster, Member};
 use crate::router::exchange::Exchange;
 use crate::router::relay::Relay;
-use crate::router::returns::PopReturns;
+use crate::router::returns::PopRequeuer;
 use crate::router::session::RoutedSession;
 use crate::router::shard_access::{ConnectFuture, LocalMember, ShardAccess};
 use crate::router::shared::RouterState;
@@ -164,7 +164,7 @@ impl ShardAccess for FakeNode {
         let (is_broken, mut breaks) = watch::channel(false);
         let member = Box::new(Member(Rc::clone(&self.cluster), shard));
         let relay =
-            Relay::new(self.env.clone(), member, Arc::clone(&exchange), PopReturns::default())
+            Relay::new(self.env.clone(), member, Arc::clone(&exchange), PopRequeuer::default())
                 .with_retirement(retires);
         self.env.tasks.spawn(Box::pin(first(
             async move { drop(breaks.wait_for(|it| *it).await) },

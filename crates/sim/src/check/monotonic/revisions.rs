@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{SessionKey, who};
 use crate::check::violation::Violation;
-use crate::check::writers::Writers;
+use crate::check::writers::WriteIndex;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
 use crate::shards::OrderingScope;
 
@@ -56,7 +56,7 @@ impl<'a> Revisions<'a> {
 }
 
 /// Compares each read with the highest revision that its session had received.
-pub(super) fn check(history: &History, writers: &Writers<'_>) -> Vec<Violation> {
+pub(super) fn check(history: &History, writers: &WriteIndex<'_>) -> Vec<Violation> {
     let revisions = Revisions::new(history);
     let mut floors: BTreeMap<(SessionKey, OrderingScope), (u64, &Operation)> = BTreeMap::new();
     let mut violations = Vec::new();

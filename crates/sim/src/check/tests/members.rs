@@ -6,8 +6,8 @@ use quorate_consensus::{Index, NodeId, Term};
 
 use crate::check::completeness::CommittedLog;
 use crate::check::election::Elections;
-use crate::check::log_matching::Logs;
-use crate::check::machine::{State, StateReports};
+use crate::check::log_matching::AppendedEntries;
+use crate::check::machine::{StateDigest, StateReports};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -26,7 +26,7 @@ fn second_vote_and_second_leader_in_a_term_are_found() {
 #[test]
 fn entry_with_different_content_or_predecessor_is_found() {
     let entry = |before, print| AppendedEntry { index: Index(7), term: Term(2), before, print };
-    let mut logs = Logs::default();
+    let mut logs = AppendedEntries::default();
     assert_eq!(logs.appended(entry(None, 5)), None);
     assert_eq!(logs.appended(entry(Some(Term(1)), 5)), None, "known only now");
     assert!(logs.appended(entry(Some(Term(2)), 5)).is_some());
@@ -51,7 +51,7 @@ fn leader_without_a_committed_entry_is_found() {
 
 #[test]
 fn states_that_differ_and_entries_out_of_order_are_found() {
-    let state = |digest, content| State { digest, content };
+    let state = |digest, content| StateDigest { digest, content };
     let mut machines = StateReports::default();
     assert_eq!(machines.stood(ONE, Index(1), state(1, Some(9))), None);
     assert_eq!(machines.applied(ONE, Index(2), Term(1), state(2, None)), None);

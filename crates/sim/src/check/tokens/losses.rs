@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ContainerOps;
 use crate::check::violation::Violation;
-use crate::ledger::{Answer, Container, ContainerKind, Effect, Record, Token};
+use crate::ledger::{
+    Container, ContainerKind, ContainerOp, RequestOutcome, RequestRecord, UniqueToken,
+};
 use crate::world::SimTime;
 
 /// The events of a run that limit a guarantee. Most allow a blocking pop to lose its elements.
 #[derive(Clone, Debug, Default)]
-pub struct Incidents {
+pub struct LossCauses {
     /// Every interrupted pop may lose its elements: a node was unreachable for more than a minute,
     /// or the run cannot observe the nodes.
     pub affect_all: bool,
@@ -29,15 +31,15 @@ pub struct Incidents {
     pub written: BTreeMap<String, Vec<u8>>,
 }
 
-impl Incidents {
+impl LossCauses {
     /// True if the node has written a reply with `token` to the client of `pop`.
-    fn was_written(&self, pop: &Record, token: Token) -> bool {
+    fn was_written(&self, pop: &RequestRecord, token: UniqueToken) -> bool {
         let Some(bytes) = self.written.get(&*pop.route.client) else { return false };
         let text = String::from_utf8_lossy(bytes);
         text.contains(&format!("\n{token}\r")) || text.contains(&format!("\n{token} "))
     }
 
-    fn has_interrupted(&self, pop: &Record) -> bool {
+    fn has_interrupted(&self, pop: &RequestRecord) -> bool {
         let serves = |node: &str| self.has_relays || node == &*pop.route.node;
         let follows = |times: &BTreeMap<String, SimTime>| {
             times.iter().any(|(node, at)| serves(node) && *at >= pop.sent.at)
@@ -48,9 +50,8 @@ impl Incidents {
 }
 
 /// True if `put` has taken effect. Its effects are atomic, so one token that was `seen` proves it.
-fn has_taken_effect(put: &Record, seen: &BTreeSet<Token>) -> bool {
-    let is_seen =
-        |(_, effect): &(_, Effect)| matches!(effect, Effect::Put(it) if seen.contains(it));
+fn has_taken_effect(put: &RequestRecord, seen: &BTreeSet<UniqueToken>) -> bool {
+    let is_seen = |(_, op): &(_, _)| matches!(op, ContainerOp::Put(it) if seen.contains(it));
     put.is_done() || put.effects.iter().any(is_seen)
 }
 
@@ -58,29 +59,30 @@ fn has_taken_effect(put: &Record, seen: &BTreeSet<Token>) -> bool {
 pub(super) fn check(
     container: &Container,
     uses: &ContainerOps<'_>,
-    seen: &BTreeSet<Token>,
-    incidents: &Incidents,
+    seen: &BTreeSet<UniqueToken>,
+    incidents: &LossCauses,
 ) -> Vec<Violation> {
     let Some(last) = uses.last else { return Vec::new() };
-    let mut present: BTreeSet<&Token> = last.tokens().iter().collect();
+    let mut present: BTreeSet<&UniqueToken> = last.tokens().iter().collect();
     let mut interrupted = Vec::new();
     // Reading a stream does not remove its entries.
     if container.shape != ContainerKind::Stream {
-        present.extend(uses.deliveries().flat_map(Record::tokens));
-        interrupted
-            .extend(uses.takes.iter().filter(|it| matches!(it.0.answer, Answer::Unknown(_))));
+        present.extend(uses.deliveries().flat_map(RequestRecord::tokens));
+        interrupted.extend(
+            uses.takes.iter().filter(|it| matches!(it.0.answer, RequestOutcome::Unknown(_))),
+        );
     }
     let mut excuses: usize = 0;
     for (pop, effect) in &interrupted {
         excuses += match *effect {
-            Effect::Take(count) => count,
+            ContainerOp::Take(count) => count,
             // A pop is not undone once its connection has executed a later write.
-            Effect::BlockingTake(count) if pop.precedes_write => count,
-            Effect::BlockingTake(count) if incidents.has_interrupted(pop) => count,
+            ContainerOp::BlockingTake(count) if pop.precedes_write => count,
+            ContainerOp::BlockingTake(count) if incidents.has_interrupted(pop) => count,
             _ => 0,
         };
     }
-    let is_lost = |(token, put): &(&Token, &&Record)| {
+    let is_lost = |(token, put): &(&UniqueToken, &&RequestRecord)| {
         !present.contains(token)
             && has_taken_effect(put, seen)
             && !interrupted.iter().any(|(pop, _)| incidents.was_written(pop, **token))
@@ -89,7 +91,7 @@ pub(super) fn check(
     if lost.len() <= excuses {
         return Vec::new();
     }
-    let report = |(token, put): &(&Token, &&Record)| {
+    let report = |(token, put): &(&UniqueToken, &&RequestRecord)| {
         let (name, count) = (&container.name, lost.len());
         let evidence =
             format!("{name} lost {count} tokens and may lose {excuses}: {token} of {put}");

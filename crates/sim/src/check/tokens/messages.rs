@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::order::is_ordered_message;
-use super::{ContainerOps, Incidents};
+use super::{ContainerOps, LossCauses};
 use crate::check::violation::Violation;
-use crate::ledger::Record;
+use crate::ledger::RequestRecord;
 
 /// After the faults have ended, a node needs at most this long to obtain a message or to notice its
 /// loss.
 const REPAIR_TIME: Duration = Duration::from_secs(3);
 
-pub(super) fn check(uses: &ContainerOps<'_>, incidents: &Incidents) -> Vec<Violation> {
+pub(super) fn check(uses: &ContainerOps<'_>, incidents: &LossCauses) -> Vec<Violation> {
     uses.subscriptions.iter().filter_map(|it| missed(uses, it, incidents)).collect()
 }
 
@@ -20,8 +20,8 @@ pub(super) fn check(uses: &ContainerOps<'_>, incidents: &Incidents) -> Vec<Viola
 /// connection, or was still open at the end of the run.
 fn missed(
     uses: &ContainerOps<'_>,
-    subscription: &Record,
-    incidents: &Incidents,
+    subscription: &RequestRecord,
+    incidents: &LossCauses,
 ) -> Option<Violation> {
     let received: BTreeSet<_> = subscription.tokens().iter().collect();
     let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token));

@@ -7,13 +7,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{ContainerOps, Incidents};
+use super::{ContainerOps, LossCauses};
 use crate::check::violation::Violation;
-use crate::ledger::{ContainerKind, Effect, Record, Route, Token};
+use crate::ledger::{ClientConnection, ContainerKind, ContainerOp, RequestRecord, UniqueToken};
 
 /// The requests whose order is guaranteed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
+enum OrderGuarantee {
     Connection,
     AllClients,
 }
@@ -21,13 +21,13 @@ enum Scope {
 pub(super) fn check(
     shape: ContainerKind,
     uses: &ContainerOps<'_>,
-    incidents: &Incidents,
+    incidents: &LossCauses,
 ) -> Vec<Violation> {
     let mut found = Vec::new();
     for subscription in &uses.subscriptions {
         let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token).copied());
         let ordered = puts.filter(|put| is_ordered_message(put, incidents));
-        found.extend(inversion(ordered.collect(), Scope::Connection));
+        found.extend(inversion(ordered.collect(), OrderGuarantee::Connection));
     }
     for (search, token) in &uses.searches {
         let Some(put) = uses.puts.get(token).filter(|put| put.is_done()) else { continue };
@@ -59,30 +59,31 @@ pub(super) fn check(
     sequence.sort_by_key(|(position, record)| (*position, record.sent));
     found.extend(inversion(
         sequence.into_iter().map(|(_, record)| record).collect(),
-        Scope::AllClients,
+        OrderGuarantee::AllClients,
     ));
     found
 }
 
 /// Returns whether the message of `put` must follow its connection's earlier messages. If a script
 /// fails with an unknown outcome, a shard publishes its message without waiting for other shards.
-pub(super) fn is_ordered_message(put: &Record, incidents: &Incidents) -> bool {
+pub(super) fn is_ordered_message(put: &RequestRecord, incidents: &LossCauses) -> bool {
     put.is_done() || !put.is_script() || !incidents.has_relays
 }
 
 /// Reports `put` if its reply contradicts the `length` of the log up to its `token`.
-fn wrong_length(put: &Record, token: Token, length: usize) -> Option<Violation> {
-    let is_first = put.effects.first().is_some_and(|(_, effect)| *effect == Effect::Put(token));
+fn wrong_length(put: &RequestRecord, token: UniqueToken, length: usize) -> Option<Violation> {
+    let is_first =
+        put.effects.first().is_some_and(|(_, effect)| *effect == ContainerOp::Put(token));
     put.answer.number().filter(|replied| is_first && *replied != length)?;
     Some(Violation::new("order", format!("{token} is element {length} of its log, but {put}")))
 }
 
 /// Finds a request in `sequence` that took effect too early.
-fn inversion(sequence: Vec<&Record>, scope: Scope) -> Option<Violation> {
+fn inversion(sequence: Vec<&RequestRecord>, scope: OrderGuarantee) -> Option<Violation> {
     // Among the acknowledged requests that took effect later: the one that was answered first, and
     // for each connection, the one that was sent first.
-    let mut answered_first: Option<&Record> = None;
-    let mut sent_first: BTreeMap<&Route, &Record> = BTreeMap::new();
+    let mut answered_first: Option<&RequestRecord> = None;
+    let mut sent_first: BTreeMap<&ClientConnection, &RequestRecord> = BTreeMap::new();
     for record in sequence.into_iter().rev() {
         let by_time = answered_first.filter(|later| later.answered < Some(record.sent));
         let by_connection = sent_first.get(&record.route).filter(|later| later.sent < record.sent);
@@ -92,7 +93,7 @@ fn inversion(sequence: Vec<&Record>, scope: Scope) -> Option<Violation> {
         if record.is_done() {
             sent_first.insert(&record.route, record);
             let is_first = answered_first.is_none_or(|later| record.answered < later.answered);
-            if is_first && scope == Scope::AllClients {
+            if is_first && scope == OrderGuarantee::AllClients {
                 answered_first = Some(record);
             }
         }

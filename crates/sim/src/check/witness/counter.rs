@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{PositionRange, Step, is_judged, sweep};
+use super::{PositionRange, PositionedOp, is_judged, sweep};
 use crate::check::violation::Violation;
 use crate::history::{Command, Key, Operation, Outcome, Reply};
 
 /// Checks the linearizability of one counter.
 pub(super) fn check(key: &Key, operations: &[&Operation]) -> Vec<Violation> {
-    let mut steps: Vec<Step<'_>> = Vec::new();
+    let mut steps: Vec<PositionedOp<'_>> = Vec::new();
     let mut known: BTreeMap<u64, &Operation> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in operations.iter().filter(|operation| is_judged(operation)) {
@@ -24,7 +24,7 @@ pub(super) fn check(key: &Key, operations: &[&Operation]) -> Vec<Violation> {
         } else {
             PositionRange::Within(count, count + 1)
         };
-        steps.push(Step { operation, place });
+        steps.push(PositionedOp { operation, place });
     }
     violations.extend(sweep(&steps));
     violations.extend(by_itself(key, operations, &steps, &known));
@@ -46,7 +46,7 @@ fn count(reply: &Reply) -> Option<u64> {
 fn by_itself(
     key: &Key,
     operations: &[&Operation],
-    steps: &[Step<'_>],
+    steps: &[PositionedOp<'_>],
     known: &BTreeMap<u64, &Operation>,
 ) -> Option<Violation> {
     let mut seen: Vec<(u64, u64)> = Vec::new();

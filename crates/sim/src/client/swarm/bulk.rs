@@ -2,7 +2,7 @@
 //! batches, and in a sharded cluster, several shards.
 
 use super::Session;
-use crate::ledger::{ContainerKind, Effect, Request};
+use crate::ledger::{ContainerKind, ContainerOp, Request};
 
 const WRITES_MAX: u64 = 1_500;
 
@@ -14,7 +14,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     }
     // This read is too large to run between the writes of an entry.
     let load = session.container(&session.tag(), "load", ContainerKind::Log);
-    session.post(Request::new(&["LRANGE", &load.name, "0", "-1"]).with(&load, Effect::Listen));
+    session.post(Request::new(&["LRANGE", &load.name, "0", "-1"]).with(&load, ContainerOp::Listen));
     session.exchange(session.moment(400)).await;
     Some(())
 }

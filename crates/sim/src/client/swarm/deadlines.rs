@@ -4,8 +4,8 @@
 //! deadlines that are either decades away, or relative to a time that the same script has read.
 //! After the faults, the cluster's time must return to the true time.
 
-use super::{Family, Session};
-use crate::ledger::{ContainerKind, Effect, Request};
+use super::{CommandFamily, Session};
+use crate::ledger::{ContainerKind, ContainerOp, Request};
 use crate::world::EPOCH_MS;
 
 /// A deadline that no clock reaches, and by which every clock offset has converged.
@@ -43,11 +43,11 @@ const APPEND: &str = "local got = redis.call('PEXPIRETIME', KEYS[1]) \
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     let tag = session.tag();
     // Eviction may delete any key with a deadline.
-    if !session.uses(Family::Eviction) && session.one_in(2) {
+    if !session.uses(CommandFamily::Eviction) && session.one_in(2) {
         let (log, token) = (session.container(&tag, "dated", ContainerKind::Log), session.token());
         let args = [&*log.name, &token.to_string(), &DISTANT_MS.to_string()];
         let append = Request::new(&[&["EVAL", APPEND, "1"], &args[..]].concat());
-        session.post(append.with(&log, Effect::Put(token)));
+        session.post(append.with(&log, ContainerOp::Put(token)));
         return Some(());
     }
     let (setter, ahead_ms) = (session.pick(&SETTERS), session.below(3_000).cast_signed() - 500);

@@ -2,7 +2,7 @@
 //! that a worker thread applies their entry.
 
 use super::{Session, queues};
-use crate::ledger::{ContainerKind, Effect, Request};
+use crate::ledger::{ContainerKind, ContainerOp, Request};
 
 const VALUE_BYTES_MAX: u64 = 300_000;
 /// Enough arguments that the entry is applied on a worker thread instead of the event loop.
@@ -29,7 +29,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     let (queue, token) = (session.container(&tag, "large", ContainerKind::Queue), session.token());
     let padding = " ".repeat(usize::try_from(session.below(VALUE_BYTES_MAX)).ok()?);
     let push = Request::new(&["RPUSH", &queue.name, &format!("{token}{padding}")]);
-    session.post(push.with(&queue, Effect::Put(token)));
+    session.post(push.with(&queue, ContainerOp::Put(token)));
     session.exchange(session.moment(400)).await;
     session.post(queues::pop(session, &queue, "0.1"));
     Some(())

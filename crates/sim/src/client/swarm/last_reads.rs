@@ -3,15 +3,15 @@
 
 use quorate_env::Env;
 
-use super::{Family, Session, deadlines, divergence, search, staged, streams};
-use crate::client::Clients;
-use crate::ledger::{Container, ContainerKind, Effect, Request};
+use super::{CommandFamily, Session, deadlines, divergence, search, staged, streams};
+use crate::client::ClientContext;
+use crate::ledger::{Container, ContainerKind, ContainerOp, Request};
 
 /// Reads every container through any of `nodes`, and retries until each read succeeds.
-pub(in crate::client) async fn read_last(clients: &Clients, env: &Env, nodes: &[String]) {
+pub(in crate::client) async fn read_last(clients: &ClientContext, env: &Env, nodes: &[String]) {
     let containers = clients.ledger.borrow().containers();
     let open = |nodes: &[String]| {
-        Session::new(Clients { nodes: nodes.into(), ..clients.clone() }, env.clone())
+        Session::new(ClientContext { nodes: nodes.into(), ..clients.clone() }, env.clone())
     };
     let mut session = open(nodes);
     for container in containers {
@@ -20,12 +20,12 @@ pub(in crate::client) async fn read_last(clients: &Clients, env: &Env, nodes: &[
             session.pause(100).await;
         }
     }
-    if clients.families.contains(Family::Deadlines) {
+    if clients.families.contains(CommandFamily::Deadlines) {
         for tag in deadlines::outer_tags(&clients.tags) {
             deadlines::compare_with_true_time(&mut session, tag).await;
         }
     }
-    if clients.families.contains(Family::Divergence) {
+    if clients.families.contains(CommandFamily::Divergence) {
         let mut sessions = Vec::from_iter(nodes.chunks(1).map(open));
         while divergence::compare(&mut sessions).await.is_none() {
             session.pause(100).await;
@@ -46,9 +46,9 @@ async fn read(session: &mut Session, container: &Container) -> Option<()> {
         ContainerKind::Stream => {
             session.post(streams::create_group(container));
             let rest = streams::read_group(container, &[], ">");
-            session.ask_tokens(rest.with(container, Effect::Take(usize::MAX))).await?;
+            session.ask_tokens(rest.with(container, ContainerOp::Take(usize::MAX))).await?;
             streams::read_group(container, &[], "0")
         }
     };
-    session.ask_tokens(request.with(container, Effect::ReadLast)).await.map(drop)
+    session.ask_tokens(request.with(container, ContainerOp::ReadLast)).await.map(drop)
 }

@@ -2,7 +2,7 @@
 //! writes that are already in the log.
 
 use super::Session;
-use crate::ledger::{Answer, Request};
+use crate::ledger::{Request, RequestOutcome};
 
 const USERS: u64 = 4;
 const BURST_LENGTH_MAX: u64 = 6;
@@ -20,8 +20,8 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         user.post(user.push(&log));
         user.exchange(user.moment(10)).await;
     }
-    if matches!(user.ask(user.push(&log)).await, Answer::Refused(why) if why.starts_with("NOPERM"))
-    {
+    let outcome = user.ask(user.push(&log)).await;
+    if matches!(outcome, RequestOutcome::Refused(why) if why.starts_with("NOPERM")) {
         session.count("swarm: a revoked permission stopped a write");
     }
     Some(())

@@ -2,7 +2,7 @@
 //! connection reach different batches, whose order a leader change must preserve.
 
 use super::Session;
-use crate::ledger::{Effect, Request};
+use crate::ledger::{ContainerOp, Request};
 
 const BURSTS_MAX: u64 = 4;
 const BURST_LENGTH_MAX: u64 = 4;
@@ -12,7 +12,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     for _ in 0..=session.below(BURSTS_MAX) {
         for _ in 0..=session.below(BURST_LENGTH_MAX) {
             session.post(match session.below(8) {
-                0 | 1 => Request::new(&["LLEN", &log.name]).with(&log, Effect::Count),
+                0 | 1 => Request::new(&["LLEN", &log.name]).with(&log, ContainerOp::Count),
                 2 => Request::transaction([session.push(&log), session.push(&log)]),
                 _ => session.push(&log),
             });

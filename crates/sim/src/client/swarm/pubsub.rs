@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Session;
-use crate::ledger::{Container, ContainerKind, Effect, Request};
+use crate::ledger::{Container, ContainerKind, ContainerOp, Request};
 
 const APPEND_AND_PUBLISH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
     redis.call('PUBLISH', ARGV[2], ARGV[3]) return length";
@@ -20,13 +20,14 @@ fn publish_from_script(session: &Session, channel: &Container) -> Request {
     let is_long = session.one_in(4) && session.claim(&format!("long publish {}", session.below(2)));
     let script = format!("{} {APPEND_AND_PUBLISH}", if is_long { EXCEED_BUDGET } else { "" });
     Request::new(&[&["EVAL", script.trim_start(), "1"], &args[..]].concat())
-        .with(&log, Effect::Put(stored))
-        .with(channel, Effect::Put(sent))
+        .with(&log, ContainerOp::Put(stored))
+        .with(channel, ContainerOp::Put(sent))
 }
 
 fn publish(session: &Session, channel: &Container) -> Request {
     let token = session.token();
-    Request::new(&["PUBLISH", &channel.name, &token.to_string()]).with(channel, Effect::Put(token))
+    Request::new(&["PUBLISH", &channel.name, &token.to_string()])
+        .with(channel, ContainerOp::Put(token))
 }
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {

@@ -2,7 +2,7 @@
 //! that is blocked on another node makes the leader hold a draft.
 
 use super::Session;
-use crate::ledger::{Container, ContainerKind, Effect, Request};
+use crate::ledger::{Container, ContainerKind, ContainerOp, Request};
 
 /// The timeouts of blocking commands, in seconds. The shortest one races with the pop itself.
 const TIMEOUTS: &[&str] = &["0.002", "0.05", "0.3", "0.3", "0.8"];
@@ -21,7 +21,7 @@ pub(super) fn pop(session: &Session, queue: &Container, timeout: &str) -> Reques
         2 => (Request::new(&["BRPOP", key, timeout]), 1),
         _ => (Request::new(&["BLPOP", key, timeout]), 1),
     };
-    request.with(queue, Effect::BlockingTake(count))
+    request.with(queue, ContainerOp::BlockingTake(count))
 }
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
@@ -35,10 +35,10 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         4 => {
             let token = session.token();
             Request::new(&["ZADD", &sorted.name, "1", &token.to_string()])
-                .with(&sorted, Effect::Put(token))
+                .with(&sorted, ContainerOp::Put(token))
         }
         5 | 6 => Request::new(&["BZPOPMIN", &sorted.name, timeout])
-            .with(&sorted, Effect::BlockingTake(1)),
+            .with(&sorted, ContainerOp::BlockingTake(1)),
         _ => pop(session, &list, timeout),
     };
     if session.one_in(3) {

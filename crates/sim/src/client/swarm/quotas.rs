@@ -2,7 +2,7 @@
 //! that is rejected at the quota must have no effect.
 
 use super::Session;
-use crate::ledger::{Answer, Effect, Record, Request};
+use crate::ledger::{ContainerOp, Request, RequestOutcome, RequestRecord};
 
 /// The prefix of the namespace's keys.
 pub(crate) const PREFIX: &str = "quota:";
@@ -13,7 +13,7 @@ const SCRIPT: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
     redis.call('SET', KEYS[2], string.rep('v', ARGV[2]), 'PX', ARGV[3]) return length";
 
 /// True if the request in `record` writes to the namespace.
-pub(super) fn limits(record: &Record) -> bool {
+pub(super) fn limits(record: &RequestRecord) -> bool {
     record.effects.iter().any(|(container, _)| container.name.starts_with(PREFIX))
 }
 
@@ -26,7 +26,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         // The log contains a script's whole value, which is slow to simulate.
         let (token_text, bytes) = (token.to_string(), (bytes / 16).to_string());
         Request::new(&["EVAL", SCRIPT, "2", &log.name, &key, &token_text, &bytes, TTL_MS])
-            .with(&log, Effect::Put(token))
+            .with(&log, ContainerOp::Put(token))
     } else {
         Request::transaction([
             session.push(&log),
@@ -34,6 +34,6 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
             Request::new(&["PEXPIRE", &key, TTL_MS]),
         ])
     };
-    let Answer::Refused(why) = session.ask(request).await else { return Some(()) };
+    let RequestOutcome::Refused(why) = session.ask(request).await else { return Some(()) };
     why.contains("has reached its quota").then(|| session.count("swarm: a quota refused a write"))
 }

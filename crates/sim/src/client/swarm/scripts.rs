@@ -2,7 +2,7 @@
 //! a worker thread, so that other writes and faults meet the trial.
 
 use super::{Session, queues};
-use crate::ledger::{Answer, Effect, Request};
+use crate::ledger::{ContainerOp, Request, RequestOutcome};
 
 /// The number of calls after which a script has exceeded its budget on the event loop.
 const LONG_CALLS: u64 = 2_200;
@@ -49,22 +49,25 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
             session.sibling().ask_tokens(Request::new(&["SCRIPT", "KILL"])).await?;
             return Some(());
         }
-        1 => script(session, "EVAL_RO", COUNT, &[&log.name], &[]).with(&log, Effect::Count),
-        2 => script(session, "EVAL", COUNT, &[&log.name], &[]).with(&log, Effect::Count),
-        3 | 4 => script(session, "EVAL", POP, &[&queue.name], &[]).with(&queue, Effect::Take(1)),
+        1 => script(session, "EVAL_RO", COUNT, &[&log.name], &[]).with(&log, ContainerOp::Count),
+        2 => script(session, "EVAL", COUNT, &[&log.name], &[]).with(&log, ContainerOp::Count),
+        3 | 4 => {
+            script(session, "EVAL", POP, &[&queue.name], &[]).with(&queue, ContainerOp::Take(1))
+        }
         5..=7 => script(session, "EVAL", APPEND_AND_PUSH, &[&log.name, &queue.name], &tokens)
-            .with(&log, Effect::Put(first))
-            .with(&queue, Effect::Put(second)),
+            .with(&log, ContainerOp::Put(first))
+            .with(&queue, ContainerOp::Put(second)),
         8 => {
-            let pop = Request::new(&["EVAL", POP, "1", &queue.name]).with(&queue, Effect::Take(1));
+            let pop =
+                Request::new(&["EVAL", POP, "1", &queue.name]).with(&queue, ContainerOp::Take(1));
             Request::transaction([pop, Request::new(&["LLEN", &log.name])])
         }
         9 | 10 => {
             let call = Request::new(
                 &[&["EVALSHA", APPEND_SHA, "1", &log.name, "0"], &tokens[..]].concat(),
             );
-            match session.ask(call.with(&log, Effect::Put(first))).await {
-                Answer::Refused(_) => Request::new(&["SCRIPT", "LOAD", APPEND]),
+            match session.ask(call.with(&log, ContainerOp::Put(first))).await {
+                RequestOutcome::Refused(_) => Request::new(&["SCRIPT", "LOAD", APPEND]),
                 answer => {
                     return answer.number().map(|_| session.count("swarm: a stored script ran"));
                 }
@@ -73,19 +76,19 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         11 => {
             let body = format!("{ASK_NODE} {}", session.pick(&[COUNT, APPEND]));
             let is_write = body.ends_with(APPEND);
-            let effect = if is_write { Effect::Put(first) } else { Effect::Count };
+            let effect = if is_write { ContainerOp::Put(first) } else { ContainerOp::Count };
             let command = if is_write { "EVAL" } else { "EVAL_RO" };
             script(session, command, &body, &[&log.name], &tokens).with(&log, effect)
         }
-        12 => {
-            script(session, "EVAL_RO", APPEND, &[&log.name], &tokens).with(&log, Effect::Put(first))
-        }
+        12 => script(session, "EVAL_RO", APPEND, &[&log.name], &tokens)
+            .with(&log, ContainerOp::Put(first)),
         // These scripts are slow to simulate, so at most one runs in each round.
         13 if session.one_in(8) && session.claim("too large") => {
             script(session, "EVAL", session.pick(&TOO_LARGE), &[&log.name], &tokens)
-                .with(&log, Effect::Put(first))
+                .with(&log, ContainerOp::Put(first))
         }
-        _ => script(session, "EVAL", APPEND, &[&log.name], &tokens).with(&log, Effect::Put(first)),
+        _ => script(session, "EVAL", APPEND, &[&log.name], &tokens)
+            .with(&log, ContainerOp::Put(first)),
     };
     session.post(request);
     Some(())

@@ -2,7 +2,7 @@
 //! which the client's node does in steps.
 
 use super::Session;
-use crate::ledger::{Answer, Container, ContainerKind, Effect, Request};
+use crate::ledger::{Container, ContainerKind, ContainerOp, Request, RequestOutcome};
 
 /// Creates the index `name` over the keys that begin with that name. Returns `None` unless the
 /// index exists afterwards.
@@ -10,9 +10,9 @@ async fn create(session: &mut Session, name: &str) -> Option<()> {
     let prefix = format!("{name}:");
     let words = ["FT.CREATE", name, "ON", "HASH", "PREFIX", "1", &prefix, "SCHEMA", "id", "TAG"];
     match session.ask(Request::new(&words)).await {
-        Answer::Done { .. } => Some(()),
-        Answer::Refused(why) => why.contains("Index already exists").then_some(()),
-        Answer::Unknown(_) | Answer::Unexpected(_) => None,
+        RequestOutcome::Done { .. } => Some(()),
+        RequestOutcome::Refused(why) => why.contains("Index already exists").then_some(()),
+        RequestOutcome::Unknown(_) | RequestOutcome::Unexpected(_) => None,
     }
 }
 
@@ -37,8 +37,8 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         let (text, id) = (token.to_string(), token.to_string().replace('#', ""));
         let key = format!("{}:{id}", index.name);
         let store = Request::new(&["HSET", &key, "id", &id, "token", &text]);
-        session.post(store.with(&index, Effect::Put(token)));
-        session.post(find(&index, &format!("@id:{{{id}}}")).with(&index, Effect::Find(token)));
+        session.post(store.with(&index, ContainerOp::Put(token)));
+        session.post(find(&index, &format!("@id:{{{id}}}")).with(&index, ContainerOp::Find(token)));
     }
     Some(())
 }

@@ -5,7 +5,7 @@
 //! checks detect both.
 
 use super::Session;
-use crate::ledger::{Answer, Container, ContainerKind, Effect, Request};
+use crate::ledger::{Container, ContainerKind, ContainerOp, Request, RequestOutcome};
 
 const PERMITS: usize = 2;
 /// The maximum number of attempts for a release that is refused.
@@ -14,7 +14,7 @@ const ATTEMPTS_MAX: usize = 4;
 async fn release(session: &mut Session, permits: &Container) {
     for _ in 0..ATTEMPTS_MAX {
         let answer = session.ask(session.push(permits)).await;
-        if !matches!(answer, Answer::Refused(_)) || session.is_stopping() {
+        if !matches!(answer, RequestOutcome::Refused(_)) || session.is_stopping() {
             return;
         }
         session.pause(50).await;
@@ -29,7 +29,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         }
     }
     let acquire = Request::new(&["BLPOP", &permits.name, "0.5"]);
-    session.ask_tokens(acquire.with(&permits, Effect::BlockingTake(1))).await?.first()?;
+    session.ask_tokens(acquire.with(&permits, ContainerOp::BlockingTake(1))).await?.first()?;
     session.count("swarm: a permit was held");
     session.pause(200).await;
     release(session, &permits).await;

@@ -7,10 +7,12 @@ use std::time::Duration;
 use quorate_api::versioned::first;
 use quorate_env::{Env, Mono};
 
-use super::{Family, quotas};
+use super::{CommandFamily, quotas};
 use crate::client::connection::{CONNECT_LIMIT, Connection, NOT_APPLIED, REPLY_LIMIT};
-use crate::client::{Clients, ReadLevel, within};
-use crate::ledger::{Answer, Container, ContainerKind, Effect, Request, Route, Token};
+use crate::client::{ClientContext, ReadLevel, within};
+use crate::ledger::{
+    ClientConnection, Container, ContainerKind, ContainerOp, Request, RequestOutcome, UniqueToken,
+};
 use crate::resp::{Frame, encode_request};
 
 /// How long a set of keys is used. New keys keep the final reads small, and replace a semaphore
@@ -48,35 +50,38 @@ struct PendingRequest {
 }
 
 /// Collects the messages of a subscriber. Returns `None` if its connection closes before a pong.
-async fn receive_until_pong(connection: &mut Connection, tokens: &mut Vec<Token>) -> Option<()> {
+async fn receive_until_pong(
+    connection: &mut Connection,
+    tokens: &mut Vec<UniqueToken>,
+) -> Option<()> {
     loop {
         let frame = connection.frame().await.ok()?;
         if matches!(&frame, Frame::Array(parts) if parts.len() == 2) {
             return Some(());
         }
-        tokens.extend(Token::all_in(&frame));
+        tokens.extend(UniqueToken::all_in(&frame));
     }
 }
 
 /// One client of the swarm.
 pub(super) struct Session {
-    clients: Clients,
+    clients: ClientContext,
     env: Env,
     since: Mono,
     /// Whether the client connects to the leader, as a Sentinel client does. Some bugs of a leader
     /// that steps down affect only its own clients.
     seeks_leader: bool,
-    connection: Option<(Connection, Route)>,
+    connection: Option<(Connection, ClientConnection)>,
     reply_limit: Duration,
     /// The requests that were posted but not sent.
     unsent: Vec<Request>,
     pending: VecDeque<PendingRequest>,
     /// The outcome of the most recently sent request.
-    last: Option<Answer>,
+    last: Option<RequestOutcome>,
 }
 
 impl Session {
-    pub(super) fn new(clients: Clients, env: Env) -> Self {
+    pub(super) fn new(clients: ClientContext, env: Env) -> Self {
         let (since, seeks_leader) = (env.clock.now(), env.rng.below(2) == 0);
         let (connection, unsent, pending, last) = Default::default();
         Self {
@@ -102,7 +107,7 @@ impl Session {
     }
 
     /// Returns true if the run includes `family`.
-    pub(super) fn uses(&self, family: Family) -> bool {
+    pub(super) fn uses(&self, family: CommandFamily) -> bool {
         self.clients.families.contains(family)
     }
 
@@ -140,7 +145,7 @@ impl Session {
         self.clients.now.count(branch);
     }
 
-    pub(super) fn token(&self) -> Token {
+    pub(super) fn token(&self) -> UniqueToken {
         self.clients.ledger.borrow_mut().token()
     }
 
@@ -172,7 +177,7 @@ impl Session {
     /// Returns a request that appends a new token to `list`.
     pub(super) fn push(&self, list: &Container) -> Request {
         let token = self.token();
-        Request::new(&["RPUSH", &list.name, &token.to_string()]).with(list, Effect::Put(token))
+        Request::new(&["RPUSH", &list.name, &token.to_string()]).with(list, ContainerOp::Put(token))
     }
 
     /// Adds `request` to the pipeline. The next call that waits for replies sends the request.
@@ -181,15 +186,15 @@ impl Session {
     }
 
     /// Sends `request` after the posted requests, and returns its outcome.
-    pub(super) async fn ask(&mut self, request: Request) -> Answer {
+    pub(super) async fn ask(&mut self, request: Request) -> RequestOutcome {
         self.post(request);
         self.wait_for_replies().await;
-        self.last.take().unwrap_or_else(|| Answer::Refused("not sent".into()))
+        self.last.take().unwrap_or_else(|| RequestOutcome::Refused("not sent".into()))
     }
 
     /// Like [`Self::ask`], but returns the tokens in the reply, or `None` after a failure.
-    pub(super) async fn ask_tokens(&mut self, request: Request) -> Option<Vec<Token>> {
-        let Answer::Done { tokens, .. } = self.ask(request).await else { return None };
+    pub(super) async fn ask_tokens(&mut self, request: Request) -> Option<Vec<UniqueToken>> {
+        let RequestOutcome::Done { tokens, .. } = self.ask(request).await else { return None };
         Some(tokens)
     }
 
@@ -225,13 +230,13 @@ impl Session {
     pub(super) fn report(&mut self, request: Request, why: &str) {
         let route = self.connection.as_ref().map(|(_, route)| route.clone()).unwrap_or_default();
         let index = self.clients.ledger.borrow_mut().send(self.clients.now.get(), route, request);
-        self.finish(index, Answer::Unexpected(why.into()));
+        self.finish(index, RequestOutcome::Unexpected(why.into()));
     }
 
     /// Closes the connection. The outcome of every unanswered request is unknown.
     pub(super) fn disconnect(&mut self, why: &str) {
         while let Some(PendingRequest { index, .. }) = self.pending.pop_front() {
-            self.finish(index, Answer::Unknown(why.into()));
+            self.finish(index, RequestOutcome::Unknown(why.into()));
         }
         self.connection = None;
     }
@@ -245,7 +250,8 @@ impl Session {
     ) -> Option<()> {
         self.ask_tokens(Request::new(&["SUBSCRIBE", &channel.name])).await?;
         let (mut connection, route) = self.connection.take()?;
-        let request = Request::new(&["messages of", &channel.name]).with(channel, Effect::Listen);
+        let request =
+            Request::new(&["messages of", &channel.name]).with(channel, ContainerOp::Listen);
         let index = self.clients.ledger.borrow_mut().send(self.clients.now.get(), route, request);
         let mut tokens = Vec::new();
         let end = async {
@@ -266,7 +272,7 @@ impl Session {
             self.count("swarm: a subscriber stayed connected to the end");
         }
         let has_messages = !tokens.is_empty();
-        self.finish(index, Answer::Done { tokens, number: Some(is_open.into()) });
+        self.finish(index, RequestOutcome::Done { tokens, number: Some(is_open.into()) });
         has_messages.then(|| self.count("swarm: a subscriber received messages"))
     }
 
@@ -302,7 +308,7 @@ impl Session {
         else {
             return self.pause(100).await;
         };
-        let route = Route { client: connection.local_addr().into(), node: node.into() };
+        let route = ClientConnection { client: connection.local_addr().into(), node: node.into() };
         self.clients.now.record_bytes_to(&route.client);
         self.reply_limit = if self.one_in(4) { PATIENT_LIMIT } else { REPLY_LIMIT };
         self.connection = Some((connection, route));
@@ -351,21 +357,25 @@ impl Session {
     }
 
     /// Returns the outcome of the request at `index` in the ledger.
-    fn interpret(&self, index: usize, reply: &Frame) -> Answer {
+    fn interpret(&self, index: usize, reply: &Frame) -> RequestOutcome {
         let has_quota =
             || self.clients.ledger.borrow().records.get(index).is_some_and(quotas::limits);
         match reply {
             Frame::Error(text) if text.starts_with("OOM ") && has_quota() => {
-                Answer::Refused((**text).into())
+                RequestOutcome::Refused((**text).into())
             }
-            Frame::Error(text) if text.starts_with("UNKNOWN ") => Answer::Unknown((**text).into()),
-            Frame::Error(text) if self.is_refusal(text) => Answer::Refused((**text).into()),
-            Frame::Error(text) => Answer::Unexpected((**text).into()),
+            Frame::Error(text) if text.starts_with("UNKNOWN ") => {
+                RequestOutcome::Unknown((**text).into())
+            }
+            Frame::Error(text) if self.is_refusal(text) => RequestOutcome::Refused((**text).into()),
+            Frame::Error(text) => RequestOutcome::Unexpected((**text).into()),
             Frame::Array(all) if all.iter().any(|it| matches!(it, Frame::Error(_))) => {
-                Answer::Unexpected(format!("{all:?}").into())
+                RequestOutcome::Unexpected(format!("{all:?}").into())
             }
-            Frame::Int(number) => Answer::Done { tokens: Vec::new(), number: Some(*number) },
-            _ => Answer::Done { tokens: Token::all_in(reply), number: None },
+            Frame::Int(number) => {
+                RequestOutcome::Done { tokens: Vec::new(), number: Some(*number) }
+            }
+            _ => RequestOutcome::Done { tokens: UniqueToken::all_in(reply), number: None },
         }
     }
 
@@ -375,8 +385,8 @@ impl Session {
             || self.clients.families.cause_refusal(error)
     }
 
-    fn finish(&mut self, index: usize, answer: Answer) {
-        if let Answer::Refused(why) | Answer::Unknown(why) = &answer {
+    fn finish(&mut self, index: usize, answer: RequestOutcome) {
+        if let RequestOutcome::Refused(why) | RequestOutcome::Unknown(why) = &answer {
             self.clients.count_failure(why);
         }
         let now = &self.clients.now;

@@ -2,7 +2,7 @@
 //! completely or not at all, even if its source changes meanwhile.
 
 use super::Session;
-use crate::ledger::{Container, ContainerKind, Effect, Request};
+use crate::ledger::{Container, ContainerKind, ContainerOp, Request};
 
 /// The size of the source. A union that names the source four times is large enough to be staged.
 const MEMBERS: &str = "2100";
@@ -33,9 +33,9 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     let set =
         Container { name: format!("{tag}union{token}").into(), shape: ContainerKind::StoredSet };
     let store = Request::new(&["SUNIONSTORE", &set.name, source, source, source, source]);
-    session.post(store.with(&set, Effect::Put(token)));
+    session.post(store.with(&set, ContainerOp::Put(token)));
     let take = Request::new(&["EVAL", INSPECT, "1", &set.name, MEMBERS, "delete"]);
-    session.ask_tokens(take.with(&set, Effect::Take(1))).await?.first()?;
+    session.ask_tokens(take.with(&set, ContainerOp::Take(1))).await?.first()?;
     session.count("swarm: a staged write was complete");
     Some(())
 }

@@ -1,7 +1,7 @@
 //! Adds entries to a stream, and reads them with and without a consumer group.
 
 use super::Session;
-use crate::ledger::{Answer, Container, ContainerKind, Effect, Request};
+use crate::ledger::{Container, ContainerKind, ContainerOp, Request, RequestOutcome};
 
 /// Creates the consumer group, which starts at the first entry.
 pub(super) fn create_group(stream: &Container) -> Request {
@@ -17,27 +17,30 @@ pub(super) fn read_group(stream: &Container, options: &[&str], id: &str) -> Requ
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     let stream = session.container(&session.tag(), "events", ContainerKind::Stream);
     match session.below(9) {
-        0 => session.post(Request::new(&["XLEN", &stream.name]).with(&stream, Effect::Count)),
+        0 => session.post(Request::new(&["XLEN", &stream.name]).with(&stream, ContainerOp::Count)),
         1..=4 => {
             let token = session.token();
             let add = Request::new(&["XADD", &stream.name, "*", "token", &token.to_string()]);
-            session.post(add.with(&stream, Effect::Put(token)));
+            session.post(add.with(&stream, ContainerOp::Put(token)));
         }
         5 => {
             let timeout = session.pick(&["2", "100", "500"]);
             let read = Request::new(&["XREAD", "BLOCK", timeout, "STREAMS", &stream.name, "$"]);
-            session.ask_tokens(read.with(&stream, Effect::Listen)).await?.first()?;
+            session.ask_tokens(read.with(&stream, ContainerOp::Listen)).await?.first()?;
             session.count("swarm: a blocked read received an entry");
         }
         _ => {
             let options = ["COUNT", "2", "BLOCK", session.pick(&["2", "100", "500"])];
-            let read = read_group(&stream, &options, ">").with(&stream, Effect::BlockingTake(2));
+            let read =
+                read_group(&stream, &options, ">").with(&stream, ContainerOp::BlockingTake(2));
             match session.ask(read).await {
-                Answer::Refused(_) => session.post(create_group(&stream)),
-                Answer::Done { tokens, .. } if !tokens.is_empty() => {
+                RequestOutcome::Refused(_) => session.post(create_group(&stream)),
+                RequestOutcome::Done { tokens, .. } if !tokens.is_empty() => {
                     session.count("swarm: a consumer group delivered an entry");
                 }
-                Answer::Done { .. } | Answer::Unknown(_) | Answer::Unexpected(_) => {}
+                RequestOutcome::Done { .. }
+                | RequestOutcome::Unknown(_)
+                | RequestOutcome::Unexpected(_) => {}
             }
         }
     }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_api::versioned::lock::{HeldLock, LockClaim, Outcome, acquire, release};
+use quorate_api::versioned::lock::{AcquireResult, HeldLock, LockClaim, acquire, release};
 use quorate_api::versioned::{
     LeaseGrant, LeaseKeepAlive, LeaseResponse, LeaseRevoke, LeaseTimeToLive, Put,
 };
@@ -87,7 +87,7 @@ impl Client {
                     break None;
                 }
             };
-            if let Some(Outcome::Held(held)) = outcome {
+            if let Some(AcquireResult::Held(held)) = outcome {
                 self.hold(lease, &held).await;
             }
         }

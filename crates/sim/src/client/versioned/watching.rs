@@ -9,7 +9,7 @@ use quorate_api::versioned::watch::{Notice, WatchId, WatchRequest, WatchStream};
 use quorate_api::versioned::{Event, EventKind, KeyRange};
 
 use super::{Client, SharedState};
-use crate::check::versioned::Delivery;
+use crate::check::versioned::WatchBatch;
 use crate::client::within;
 
 /// The watchers of one stream, each with the revision at which it must resume.
@@ -140,7 +140,7 @@ impl Client {
                 );
             }
             let (range, events, prev_kv) = (request.range.clone(), events.clone(), request.prev_kv);
-            let delivery = Delivery { range, revisions: next..=revision, events, prev_kv };
+            let delivery = WatchBatch { range, revisions: next..=revision, events, prev_kv };
             self.record(|record| record.deliveries.push(delivery));
         }
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::device::{ArmedFailure, Device, DiskImage, Failure, MisdirectedWrite, TriggerCounts};
 use crate::world::host::HostId;
 use crate::world::lock::lock;
-use crate::world::shared::Shared;
+use crate::world::shared::WorldState;
 
 /// A copy of a whole disk.
 #[derive(Clone, Debug)]
@@ -14,7 +14,7 @@ pub struct DiskCopy(DiskImage);
 /// A test's handle for inspecting one host's disk and injecting faults into it.
 #[derive(Clone, Copy)]
 pub struct DiskControl<'a> {
-    shared: &'a Shared,
+    shared: &'a WorldState,
     host: HostId,
 }
 
@@ -25,7 +25,7 @@ impl std::fmt::Debug for DiskControl<'_> {
 }
 
 impl<'a> DiskControl<'a> {
-    pub(crate) fn new(shared: &'a Shared, host: HostId) -> Self {
+    pub(crate) fn new(shared: &'a WorldState, host: HostId) -> Self {
         Self { shared, host }
     }
 

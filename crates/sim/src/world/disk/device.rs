@@ -105,13 +105,13 @@ pub(crate) struct DiskImage {
 }
 
 /// The changes that a power failure has put at risk.
-pub(crate) struct Losses {
+pub(crate) struct UnsyncedChanges {
     writes: usize,
     names: usize,
     crash_outcome: CrashOutcome,
 }
 
-impl fmt::Display for Losses {
+impl fmt::Display for UnsyncedChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} writes, {} names unsynced: {:?}", self.writes, self.names, self.crash_outcome)
     }
@@ -355,7 +355,7 @@ impl Device {
     }
 
     /// Keeps, loses or tears each unsynced change, leaving the disk as the next boot would find it.
-    pub(crate) fn lose_power(&mut self) -> Losses {
+    pub(crate) fn lose_power(&mut self) -> UnsyncedChanges {
         let crash_outcome = CrashOutcome::draw(&mut self.random);
         let names = self.names.lose_power(&mut self.random, crash_outcome);
         let mut writes = 0;
@@ -375,6 +375,6 @@ impl Device {
         let named: BTreeSet<InodeId> = self.names.files().map(|(_, inode)| inode).collect();
         self.inodes.retain(|inode, _| named.contains(inode));
         self.locks.clear();
-        Losses { writes, names, crash_outcome }
+        UnsyncedChanges { writes, names, crash_outcome }
     }
 }

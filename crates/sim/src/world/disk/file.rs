@@ -10,11 +10,11 @@ use super::device::Device;
 use super::names::InodeId;
 use crate::world::host::Incarnation;
 use crate::world::rng::fold;
-use crate::world::shared::Shared;
+use crate::world::shared::WorldState;
 
 /// An open file. It stays valid after being unlinked, and becomes unusable when its process ends.
 pub(crate) struct SimFile {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
     pub(crate) inode: InodeId,
     pub(crate) path: String,

@@ -12,7 +12,7 @@ use crate::world::rng::Random;
 pub(crate) type InodeId = u64;
 
 #[derive(Clone, Debug)]
-enum Change {
+enum DirectoryChange {
     Create { path: PathBuf, inode: InodeId },
     Rename { from: PathBuf, to: PathBuf, inode: InodeId },
     RenameDir { from: PathBuf, to: PathBuf },
@@ -27,21 +27,21 @@ struct Tree {
 }
 
 impl Tree {
-    fn apply(&mut self, change: &Change) {
+    fn apply(&mut self, change: &DirectoryChange) {
         match change {
-            Change::Create { path, inode } => {
+            DirectoryChange::Create { path, inode } => {
                 self.files.insert(path.clone(), *inode);
             }
-            Change::Rename { from, to, inode } => {
+            DirectoryChange::Rename { from, to, inode } => {
                 self.files.remove(from);
                 self.files.insert(to.clone(), *inode);
             }
-            Change::RenameDir { from, to } => {
+            DirectoryChange::RenameDir { from, to } => {
                 let moved = |path: &PathBuf| moved(path, from, to);
                 self.files = self.files.iter().map(|(path, inode)| (moved(path), *inode)).collect();
                 self.dirs = self.dirs.iter().map(moved).collect();
             }
-            Change::Remove { path } => {
+            DirectoryChange::Remove { path } => {
                 self.files.remove(path);
             }
         }
@@ -57,7 +57,7 @@ fn moved(path: &Path, from: &Path, to: &Path) -> PathBuf {
     }
 }
 
-impl Change {
+impl DirectoryChange {
     /// Updates this change's paths after a directory rename. Otherwise its file could outlive the
     /// directory.
     fn follow(&mut self, later: &Self) {
@@ -86,7 +86,7 @@ impl Change {
 pub(crate) struct DirectoryState {
     now: Tree,
     durable: Tree,
-    changes: Vec<Change>,
+    changes: Vec<DirectoryChange>,
 }
 
 impl DirectoryState {
@@ -103,7 +103,7 @@ impl DirectoryState {
         root || self.now.dirs.contains(path)
     }
 
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, change: DirectoryChange) {
         self.now.apply(&change);
         self.changes.push(change);
     }
@@ -115,7 +115,7 @@ impl DirectoryState {
         if !path.parent().is_some_and(|dir| self.is_dir(dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        self.change(Change::Create { path: path.to_owned(), inode });
+        self.change(DirectoryChange::Create { path: path.to_owned(), inode });
         Ok(())
     }
 
@@ -129,8 +129,8 @@ impl DirectoryState {
         }
         let (from, to) = (from.to_owned(), to.to_owned());
         self.change(match inode {
-            Some(inode) => Change::Rename { from, to, inode },
-            None if self.now.dirs.contains(&from) => Change::RenameDir { from, to },
+            Some(inode) => DirectoryChange::Rename { from, to, inode },
+            None if self.now.dirs.contains(&from) => DirectoryChange::RenameDir { from, to },
             None => return Err(io::ErrorKind::NotFound.into()),
         });
         Ok(())
@@ -140,7 +140,7 @@ impl DirectoryState {
         if self.get(path).is_none() {
             return Err(io::ErrorKind::NotFound.into());
         }
-        self.change(Change::Remove { path: path.to_owned() });
+        self.change(DirectoryChange::Remove { path: path.to_owned() });
         Ok(())
     }
 
@@ -222,10 +222,10 @@ impl DirectoryState {
             tree.dirs.retain(|path| !path.starts_with(dir));
         }
         self.changes.retain(|change| match change {
-            Change::Create { path, .. }
-            | Change::Remove { path }
-            | Change::Rename { to: path, .. }
-            | Change::RenameDir { to: path, .. } => !path.starts_with(dir),
+            DirectoryChange::Create { path, .. }
+            | DirectoryChange::Remove { path }
+            | DirectoryChange::Rename { to: path, .. }
+            | DirectoryChange::RenameDir { to: path, .. } => !path.starts_with(dir),
         });
         was_there
     }

@@ -11,11 +11,11 @@ use quorate_env::Stream;
 use super::id::{DialId, Side};
 use super::stream::SimStream;
 use crate::world::host::Incarnation;
-use crate::world::shared::Shared;
+use crate::world::shared::WorldState;
 
 /// The future of a connection attempt.
 pub(crate) struct SimConnecting {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
     pub(crate) dial: DialId,
 }

@@ -54,7 +54,7 @@ struct Inbox {
 }
 
 /// One end of a connection.
-pub(crate) struct End {
+pub(crate) struct ConnectionEnd {
     pub(crate) host: HostId,
     pub(crate) addr: String,
     /// Whether the handle was dropped or its process has ended.
@@ -66,7 +66,7 @@ pub(crate) struct End {
     writer: Option<Waker>,
 }
 
-impl End {
+impl ConnectionEnd {
     fn new(host: HostId, addr: String) -> Self {
         Self {
             host,
@@ -110,8 +110,8 @@ impl End {
 }
 
 pub(crate) struct Connection {
-    dialer: End,
-    acceptor: End,
+    dialer: ConnectionEnd,
+    acceptor: ConnectionEnd,
     /// Parses the frames that the dialer sends.
     tap: FrameParser,
     label: Label,
@@ -119,11 +119,12 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn new(dialer: (HostId, String), acceptor: (HostId, String), label: Label) -> Self {
-        let (dialer, acceptor) = (End::new(dialer.0, dialer.1), End::new(acceptor.0, acceptor.1));
+        let (dialer, acceptor) =
+            (ConnectionEnd::new(dialer.0, dialer.1), ConnectionEnd::new(acceptor.0, acceptor.1));
         Self { dialer, acceptor, tap: FrameParser::default(), label }
     }
 
-    pub(crate) fn end(&self, side: Side) -> &End {
+    pub(crate) fn end(&self, side: Side) -> &ConnectionEnd {
         match side {
             Side::Dialer => &self.dialer,
             Side::Acceptor => &self.acceptor,
@@ -131,7 +132,7 @@ impl Connection {
     }
 
     /// The end at `side`, and the other one.
-    pub(crate) fn ends(&mut self, side: Side) -> (&mut End, &mut End) {
+    pub(crate) fn ends(&mut self, side: Side) -> (&mut ConnectionEnd, &mut ConnectionEnd) {
         match side {
             Side::Dialer => (&mut self.dialer, &mut self.acceptor),
             Side::Acceptor => (&mut self.acceptor, &mut self.dialer),

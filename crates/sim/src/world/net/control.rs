@@ -2,12 +2,12 @@
 
 use super::labelled::Label;
 use crate::world::host::HostId;
-use crate::world::shared::Shared;
+use crate::world::shared::WorldState;
 
 /// A test's handle for injecting network faults.
 #[derive(Clone, Copy)]
 pub struct NetControl<'a> {
-    shared: &'a Shared,
+    shared: &'a WorldState,
 }
 
 impl std::fmt::Debug for NetControl<'_> {
@@ -17,7 +17,7 @@ impl std::fmt::Debug for NetControl<'_> {
 }
 
 impl<'a> NetControl<'a> {
-    pub(crate) fn new(shared: &'a Shared) -> Self {
+    pub(crate) fn new(shared: &'a WorldState) -> Self {
         Self { shared }
     }
 

@@ -9,10 +9,10 @@ use quorate_env::{Listener, Stream};
 use super::id::Side;
 use super::stream::SimStream;
 use crate::world::host::Incarnation;
-use crate::world::shared::Shared;
+use crate::world::shared::WorldState;
 
 pub(crate) struct SimListener {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<WorldState>,
     pub(crate) life: Arc<Incarnation>,
     pub(crate) port: u16,
     pub(crate) addr: String,

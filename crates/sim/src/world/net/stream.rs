@@ -12,10 +12,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::id::{ConnectionId, Side};
 use crate::world::host::Incarnation;
 use crate::world::lock::lock;
-use crate::world::shared::Shared;
+use crate::world::shared::WorldState;
 
 pub(crate) struct SimStream {
-    shared: Arc<Shared>,
+    shared: Arc<WorldState>,
     life: Arc<Incarnation>,
     connection: ConnectionId,
     side: Side,
@@ -25,7 +25,7 @@ pub(crate) struct SimStream {
 
 impl SimStream {
     pub(crate) fn new(
-        shared: &Arc<Shared>,
+        shared: &Arc<WorldState>,
         life: &Arc<Incarnation>,
         connection: ConnectionId,
         side: Side,

@@ -20,7 +20,7 @@ const RECENT: usize = 12;
 const RECENT_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum ParseStage {
     Magic,
     /// How many messages of the handshake are still missing.
     Handshake(u8),
@@ -32,7 +32,7 @@ enum Stage {
 /// The parser state for one direction of one connection.
 #[derive(Debug)]
 pub(crate) struct FrameParser {
-    stage: Stage,
+    stage: ParseStage,
     buffer: Vec<u8>,
     /// The last complete frames.
     pub(crate) recent: VecDeque<Vec<u8>>,
@@ -40,7 +40,7 @@ pub(crate) struct FrameParser {
 
 impl Default for FrameParser {
     fn default() -> Self {
-        Self { stage: Stage::Magic, buffer: Vec::new(), recent: VecDeque::new() }
+        Self { stage: ParseStage::Magic, buffer: Vec::new(), recent: VecDeque::new() }
     }
 }
 
@@ -48,28 +48,28 @@ impl FrameParser {
     /// Reads `bytes`, and returns the names of the frames that end in them.
     pub(crate) fn hear(&mut self, bytes: &[u8]) -> Vec<&'static str> {
         let mut names = Vec::new();
-        if self.stage == Stage::Foreign {
+        if self.stage == ParseStage::Foreign {
             return names;
         }
         self.buffer.extend_from_slice(bytes);
         while let Some(len) = self.next_len() {
             let whole: Vec<u8> = self.buffer.drain(..len).collect();
             self.stage = match self.stage {
-                Stage::Magic if whole == PEER_MAGIC => Stage::Handshake(2),
-                Stage::Handshake(2) if whole.get(FOR_A_SHARD.0) == Some(&FOR_A_SHARD.1) => {
-                    Stage::Foreign
+                ParseStage::Magic if whole == PEER_MAGIC => ParseStage::Handshake(2),
+                ParseStage::Handshake(2) if whole.get(FOR_A_SHARD.0) == Some(&FOR_A_SHARD.1) => {
+                    ParseStage::Foreign
                 }
-                Stage::Handshake(left @ 2..) => Stage::Handshake(left - 1),
-                Stage::Handshake(_) => Stage::Frames,
-                Stage::Frames => {
+                ParseStage::Handshake(left @ 2..) => ParseStage::Handshake(left - 1),
+                ParseStage::Handshake(_) => ParseStage::Frames,
+                ParseStage::Frames => {
                     names.push(name(&whole));
                     self.remember(whole);
-                    Stage::Frames
+                    ParseStage::Frames
                 }
-                Stage::Magic | Stage::Foreign => Stage::Foreign,
+                ParseStage::Magic | ParseStage::Foreign => ParseStage::Foreign,
             };
         }
-        if self.stage == Stage::Foreign {
+        if self.stage == ParseStage::Foreign {
             self.buffer = Vec::new();
         }
         names
@@ -79,13 +79,13 @@ impl FrameParser {
     fn next_len(&mut self) -> Option<usize> {
         let announced = || Some(u32::from_le_bytes(*self.buffer.first_chunk()?) as usize);
         let len = match self.stage {
-            Stage::Magic => PEER_MAGIC.len(),
-            Stage::Handshake(_) => 4 + announced()?,
-            Stage::Frames => HEADER + announced()?,
-            Stage::Foreign => return None,
+            ParseStage::Magic => PEER_MAGIC.len(),
+            ParseStage::Handshake(_) => 4 + announced()?,
+            ParseStage::Frames => HEADER + announced()?,
+            ParseStage::Foreign => return None,
         };
-        if matches!(self.stage, Stage::Handshake(_)) && len > MESSAGE_MAX {
-            self.stage = Stage::Foreign;
+        if matches!(self.stage, ParseStage::Handshake(_)) && len > MESSAGE_MAX {
+            self.stage = ParseStage::Foreign;
             return None;
         }
         (self.buffer.len() >= len).then_some(len)
@@ -102,7 +102,7 @@ impl FrameParser {
 
     /// Returns true at a frame boundary, where another frame can be inserted.
     pub(crate) fn is_between_frames(&self) -> bool {
-        self.stage == Stage::Frames && self.buffer.is_empty()
+        self.stage == ParseStage::Frames && self.buffer.is_empty()
     }
 }
 

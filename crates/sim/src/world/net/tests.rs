@@ -22,14 +22,14 @@ async fn accept(env: &Env, addr: &str) -> Box<dyn Stream> {
     stream
 }
 
-type Journal = Rc<RefCell<Vec<String>>>;
+type EventLog = Rc<RefCell<Vec<String>>>;
 
 /// There is an echo server on n1. n2 sends a line every 100 ms and notes the answers.
-fn echo(seed: u64) -> (World, HostId, HostId, Journal) {
+fn echo(seed: u64) -> (World, HostId, HostId, EventLog) {
     let mut world = World::new(seed, TraceMode::Digest);
     let (server, client) = (world.add_host("n1"), world.add_host("n2"));
     start_server(&mut world, server);
-    let journal = Journal::default();
+    let journal = EventLog::default();
     let seen = Rc::clone(&journal);
     world.start(client, |env| {
         Box::pin(async move {
@@ -56,7 +56,7 @@ fn start_server(world: &mut World, server: HostId) {
     });
 }
 
-async fn talk(env: &Env, seen: &Journal) -> std::io::Result<()> {
+async fn talk(env: &Env, seen: &EventLog) -> std::io::Result<()> {
     let mut stream = env.net.connect("n1:7000").await?;
     for line in 0..1000_u32 {
         let sent = format!("line {line:4}");

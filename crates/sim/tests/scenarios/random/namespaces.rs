@@ -42,7 +42,7 @@ const PREFIXES: [Prefix; 12] = [
 const NAMESPACES: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Faults {
+enum FaultMode {
     None,
     Random,
 }
@@ -135,7 +135,7 @@ fn disturb(sim: &mut Sim, random: &mut Random) {
     sim.world.wire().heal_all();
 }
 
-fn play(seed: u64, faults: Faults) -> Verdict {
+fn play(seed: u64, faults: FaultMode) -> Verdict {
     let random = &mut Random::new(seed, "namespaces");
     let plan = draw_plan(random);
     let sim = &mut unsharded(seed, ENGINES[usize::from(seed % 2 == 1)]);
@@ -147,13 +147,13 @@ fn play(seed: u64, faults: Faults) -> Verdict {
         eprintln!("{:?}: {command}", sim.world.now());
         match random.below(4) {
             0 => split_and_cancel(sim, random, &command),
-            1 if faults == Faults::Random && shards > 1 => split_and_adopt(sim, &command),
+            1 if faults == FaultMode::Random && shards > 1 => split_and_adopt(sim, &command),
             _ => {}
         }
         shards += namespace.shards;
         if layout(sim).map.count() < shards {
             administer(sim, &command);
-            if faults == Faults::Random {
+            if faults == FaultMode::Random {
                 disturb(sim, random);
             }
         }
@@ -165,10 +165,10 @@ fn play(seed: u64, faults: Faults) -> Verdict {
 
 #[test]
 fn without_faults_no_client_notices_splits_or_cancellations() {
-    check_seeds("random::namespaces::without", 4, |seed| play(seed, Faults::None));
+    check_seeds("random::namespaces::without", 4, |seed| play(seed, FaultMode::None));
 }
 
 #[test]
 fn each_namespace_is_linearizable_under_faults_and_adoptions() {
-    check_seeds("random::namespaces::each", 6, |seed| play(seed, Faults::Random));
+    check_seeds("random::namespaces::each", 6, |seed| play(seed, FaultMode::Random));
 }

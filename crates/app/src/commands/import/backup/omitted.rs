@@ -6,7 +6,7 @@ use std::io;
 use quorate_api::Kind;
 use quorate_api::shards::ShardId;
 use quorate_client::shown;
-use quorate_cluster::content::{self, Content, Coverage};
+use quorate_cluster::content::{self, Content, ToolSupport};
 use quorate_offline::archive::ReplayState;
 
 use crate::commands::content::command_that_shows;
@@ -25,7 +25,7 @@ pub(super) struct OmittedData {
     indexes: Vec<String>,
 }
 
-enum Handling<'a> {
+enum ContentPolicy<'a> {
     Restored,
     /// A note reports the number of omitted items, unless the backup has none.
     Counted(u64),
@@ -36,10 +36,12 @@ enum Handling<'a> {
 }
 
 /// Returns whether an import from a backup restores `content`.
-pub(crate) fn coverage(content: Content) -> Coverage {
+pub(crate) fn coverage(content: Content) -> ToolSupport {
     match OmittedData::default().handling(content) {
-        Handling::Restored => Coverage::Included,
-        Handling::Counted(_) | Handling::Listed(_) | Handling::Named => Coverage::Omitted,
+        ContentPolicy::Restored => ToolSupport::Included,
+        ContentPolicy::Counted(_) | ContentPolicy::Listed(_) | ContentPolicy::Named => {
+            ToolSupport::Omitted
+        }
     }
 }
 
@@ -65,7 +67,7 @@ impl OmittedData {
         Ok(())
     }
 
-    fn handling(&self, content: Content) -> Handling<'_> {
+    fn handling(&self, content: Content) -> ContentPolicy<'_> {
         match content {
             Content::Keys(
                 Kind::String
@@ -75,21 +77,21 @@ impl OmittedData {
                 | Kind::Hash
                 | Kind::Stream
                 | Kind::Json,
-            ) => Handling::Restored,
-            Content::VersionedKeys => Handling::Counted(self.versioned_keys),
-            Content::Leases => Handling::Counted(self.leases),
-            Content::SearchIndexes => Handling::Listed(&self.indexes),
-            Content::Functions => Handling::Counted(self.libraries),
-            Content::Users => Handling::Counted(self.users),
-            Content::Roles => Handling::Counted(self.roles),
-            Content::Caches => Handling::Counted(self.caches),
+            ) => ContentPolicy::Restored,
+            Content::VersionedKeys => ContentPolicy::Counted(self.versioned_keys),
+            Content::Leases => ContentPolicy::Counted(self.leases),
+            Content::SearchIndexes => ContentPolicy::Listed(&self.indexes),
+            Content::Functions => ContentPolicy::Counted(self.libraries),
+            Content::Users => ContentPolicy::Counted(self.users),
+            Content::Roles => ContentPolicy::Counted(self.roles),
+            Content::Caches => ContentPolicy::Counted(self.caches),
             Content::Scripts
             | Content::Quotas
             | Content::ReplicatedSettings
             | Content::NodeSettings
             | Content::Members
             | Content::MemberPolicy
-            | Content::ShardLayout => Handling::Named,
+            | Content::ShardLayout => ContentPolicy::Named,
         }
     }
 
@@ -99,22 +101,22 @@ impl OmittedData {
         for content in Content::all() {
             let (name, command) = (content.name(), command_that_shows(content));
             match self.handling(content) {
-                Handling::Restored
-                | Handling::Named
-                | Handling::Counted(0)
-                | Handling::Listed([]) => {}
-                Handling::Counted(count) => notes.push(format!(
+                ContentPolicy::Restored
+                | ContentPolicy::Named
+                | ContentPolicy::Counted(0)
+                | ContentPolicy::Listed([]) => {}
+                ContentPolicy::Counted(count) => notes.push(format!(
                     "{count} {name} were skipped; check the cluster with {command}. Only a full \
                      `quorate backup restore` restores them"
                 )),
-                Handling::Listed(commands) => notes.push(format!(
+                ContentPolicy::Listed(commands) => notes.push(format!(
                     "{} {name} were skipped; create each one that {command} does not show:\n  {}",
                     commands.len(),
                     commands.join("\n  ")
                 )),
             }
         }
-        let names = content::alternatives(|it| matches!(self.handling(it), Handling::Named));
+        let names = content::alternatives(|it| matches!(self.handling(it), ContentPolicy::Named));
         notes.push(format!("an import never restores {names}"));
         notes
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use url::{Host, Url};
 
 use crate::s3::EnvLookup;
-use crate::s3::exchange::{Exchange, Request, Response, text_of};
+use crate::s3::exchange::{HttpExchange, Request, Response, text_of};
 use crate::s3::options::expanded;
 
 /// The one second of most AWS SDKs is too short for agents that first have to ask STS.
@@ -17,7 +17,7 @@ const TIMEOUT_SECONDS: u64 = 5;
 const TIMEOUT_SECONDS_MAX: u64 = 60;
 const MESSAGE_CHARS_MAX: usize = 200;
 
-pub(super) struct Http {
+pub(super) struct HttpClient {
     /// Covers the whole request, including a response that arrives byte by byte.
     timeout: Duration,
     ca: Option<PathBuf>,
@@ -32,7 +32,7 @@ pub(super) fn is_loopback(url: &Url) -> bool {
     }
 }
 
-impl Http {
+impl HttpClient {
     pub(super) fn new(variable: EnvLookup<'_>) -> Result<Self, String> {
         let name = "AWS_METADATA_SERVICE_TIMEOUT";
         let seconds = variable(name).map_or(Ok(TIMEOUT_SECONDS), |text| text.parse::<u64>());
@@ -51,7 +51,7 @@ impl Http {
         let connector = connector.transpose().map_err(|error| error.to_string())?;
         let began = Instant::now();
         let is_late = || began.elapsed() >= self.timeout;
-        let exchange = Exchange {
+        let exchange = HttpExchange {
             request,
             url,
             connector: connector.as_ref(),

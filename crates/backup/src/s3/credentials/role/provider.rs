@@ -9,9 +9,9 @@ use rusty_s3::Method;
 use url::{Url, form_urlencoded};
 
 use super::RoleSource;
-use super::http::{Http, describe, is_loopback};
+use super::http::{HttpClient, describe, is_loopback};
 use crate::s3::EnvLookup;
-use crate::s3::credentials::cache::IssuedKeys;
+use crate::s3::credentials::cache::IssuedCredentials;
 use crate::s3::exchange::{Request, Response};
 use crate::s3::profile::{self, DEFAULT, Section};
 use crate::s3::settings::{amazon_domain, endpoint, region};
@@ -118,7 +118,7 @@ impl Provider {
         }
     }
 
-    pub(super) fn fetch(&self, http: &Http) -> Result<IssuedKeys, String> {
+    pub(super) fn fetch(&self, http: &HttpClient) -> Result<IssuedCredentials, String> {
         match self {
             Self::WebIdentity { url, token_file, role_arn, session_name } => {
                 let token = read_token(token_file)?;
@@ -184,7 +184,7 @@ fn request(method: Method, header: &'static str, value: &str) -> Request {
     request
 }
 
-fn fetch_from_instance(base: &Url, http: &Http) -> Result<IssuedKeys, String> {
+fn fetch_from_instance(base: &Url, http: &HttpClient) -> Result<IssuedCredentials, String> {
     let send = |path: &str, request: &Request| {
         let mut url = base.clone();
         url.set_path(&format!("{}/latest/{path}", base.path().trim_end_matches('/')));
@@ -229,11 +229,11 @@ fn fields(answer: &Response) -> Option<Section> {
 }
 
 /// Parses a response with credentials. EC2 also reports some errors with the status 200.
-fn issued(answer: &Response, token: &str, advice: &str) -> Result<IssuedKeys, String> {
+fn issued(answer: &Response, token: &str, advice: &str) -> Result<IssuedCredentials, String> {
     if !answer.status.is_success() {
         return Err(failure(answer, token, advice));
     }
-    match IssuedKeys::of(&fields(answer).unwrap_or_default()) {
+    match IssuedCredentials::of(&fields(answer).unwrap_or_default()) {
         Ok(Some(issued)) => Ok(issued),
         Ok(None) => Err(format!("unexpected response with {}", failure(answer, token, advice))),
         Err(why) => Err(format!("the response {why}")),

@@ -64,8 +64,8 @@ impl Mock {
         }
     }
 
-    fn role(&self, source: RoleSource) -> Role {
-        Role::new(source, "eu-west-1", &|name| self.variable(name)).unwrap()
+    fn role(&self, source: RoleSource) -> RoleCredentials {
+        RoleCredentials::new(source, "eu-west-1", &|name| self.variable(name)).unwrap()
     }
 
     fn requests(&self) -> Vec<String> {
@@ -121,14 +121,14 @@ fn xml(key: &str, expires: i64) -> String {
 }
 
 #[track_caller]
-fn key_at(role: &Role, seconds: i64) -> String {
+fn key_at(role: &RoleCredentials, seconds: i64) -> String {
     let keys = role.keys(|| time(seconds)).unwrap();
     assert_eq!((keys.secret(), keys.token()), ("secret", Some("t=")));
     keys.key().to_owned()
 }
 
 #[track_caller]
-fn assert_fails(role: &Role, expected: &str) {
+fn assert_fails(role: &RoleCredentials, expected: &str) {
     let text = role.keys(|| time(0)).unwrap_err();
     assert!(text.contains(expected) && !text.contains("secret"), "{text}");
 }
@@ -174,7 +174,7 @@ fn an_invalid_environment_is_refused_instead_of_selecting_another_identity() {
         assert!(text.contains(advice) && !text.contains("secret"), "{text}");
     }
     for timeout in ["0", "61", "soon"] {
-        assert!(Http::new(&|_| Some(timeout.to_owned())).is_err(), "{timeout}");
+        assert!(HttpClient::new(&|_| Some(timeout.to_owned())).is_err(), "{timeout}");
     }
 }
 
@@ -218,7 +218,7 @@ fn a_container_token_is_optional_and_can_come_from_a_variable() {
     for (unset, expected) in [("TOKEN_FILE", Some("Basic secret")), ("TOKEN", None)] {
         let mock = Mock::new(&[(200, &json("A", HOUR))]);
         let variable = |name: &str| if name.contains(unset) { None } else { mock.variable(name) };
-        assert_eq!(key_at(&Role::new(Container, "r", &variable).unwrap(), 0), "A");
+        assert_eq!(key_at(&RoleCredentials::new(Container, "r", &variable).unwrap(), 0), "A");
         let request = mock.requests().remove(0);
         assert_eq!(request.lines().find_map(|it| it.strip_prefix("authorization: ")), expected);
     }
@@ -293,8 +293,9 @@ fn a_silent_or_trickling_provider_times_out() {
         [(Instance, SILENT, "HttpPutResponseHopLimit"), (Container, SLOW, "timed out after 1 s")]
     {
         let mock = Mock::new(&[(status, &" ".repeat(10_000))]);
-        let http = Http::new(&|name| name.ends_with("TIMEOUT").then(|| "1".to_owned())).unwrap();
-        assert_fails(&Role { http, ..mock.role(source) }, expected);
+        let http =
+            HttpClient::new(&|name| name.ends_with("TIMEOUT").then(|| "1".to_owned())).unwrap();
+        assert_fails(&RoleCredentials { http, ..mock.role(source) }, expected);
     }
 }
 

@@ -2,9 +2,9 @@
 
 use quorate_engine::{EngineError, FoundValue, Reader};
 
-use super::super::End;
+use super::super::ListEnd;
 use super::super::chunk;
-use super::super::large::{CONTINUE, Large, Run};
+use super::super::large::{CONTINUE, ElementRun, LargeList};
 use crate::layout::record::Record;
 use crate::layout::space;
 use crate::testing::{TestKeyspace, hex, records, words};
@@ -12,12 +12,12 @@ use crate::testing::{TestKeyspace, hex, records, words};
 /// Checks that the records of a large list cover its positions without gaps, and respect the limits
 /// of chunks. Returns the number of records.
 pub(crate) fn audit(engine: &dyn Reader, record: &Record<'_>) -> u64 {
-    let Large { left, middle, right } = Large::decode(record.payload()).unwrap();
+    let LargeList { left, middle, right } = LargeList::decode(record.payload()).unwrap();
     assert!(left.encoded_bytes().max(right.encoded_bytes()) <= chunk::BYTES_MAX);
     let (mut next, mut count) = (middle.positions.start, 0);
-    let visited = middle.visit(engine, End::Left, &middle.positions, &mut |held, run| {
+    let visited = middle.visit(engine, ListEnd::Left, &middle.positions, &mut |held, run| {
         assert_eq!(held.start, next);
-        if let Run::Chunk(it) = run {
+        if let ElementRun::Chunk(it) = run {
             assert!(it.count() >= chunk::ELEMENTS_MIN && it.encoded_bytes() <= chunk::BYTES_MAX);
         }
         (next, count) = (held.end, count + 1);
@@ -89,7 +89,7 @@ fn a_missing_or_malformed_chunk_is_reported_as_damage() {
         for line in ["LRANGE l 0 -1", "LPOS l y RANK -1"] {
             let args = quorate_api::OwnedArgs::new(words(line));
             let spec = quorate_api::command::lookup(args.as_args().at(0)).unwrap();
-            let budget = crate::Budget::of_an_entry();
+            let budget = crate::ReadBudget::of_an_entry();
             let read = play.keyspace.read(&budget, play.now_ms, 0, spec, args.as_args());
             assert!(matches!(read, Err(EngineError::Damage(_))), "{nth}, {line}: {read:?}");
         }

@@ -7,7 +7,7 @@ use quorate_api::Reply;
 use quorate_engine::MemoryEngine;
 use quorate_engine::testing::MirrorEngine;
 
-use super::super::End;
+use super::super::ListEnd;
 use super::disk;
 use crate::testing::{TestKeyspace, TestRng, audit, show, words};
 
@@ -23,7 +23,7 @@ const LENGTHS: [&[usize]; 6] = [
     &[253, 300],
 ];
 
-struct Run {
+struct ModelTest {
     play: TestKeyspace,
     lists: [VecDeque<String>; 2],
     rng: TestRng,
@@ -42,24 +42,24 @@ fn int(number: usize) -> Reply {
     Reply::Int(number.try_into().unwrap())
 }
 
-fn pop(list: &mut VecDeque<String>, end: End) -> Option<String> {
-    if end == End::Left { list.pop_front() } else { list.pop_back() }
+fn pop(list: &mut VecDeque<String>, end: ListEnd) -> Option<String> {
+    if end == ListEnd::Left { list.pop_front() } else { list.pop_back() }
 }
 
-fn push(list: &mut VecDeque<String>, end: End, element: String) {
+fn push(list: &mut VecDeque<String>, end: ListEnd, element: String) {
     list.insert(end.pick(0, list.len()), element);
 }
 
 /// The indexes of the elements that equal `wanted`, starting at `end`.
-fn matches(list: &VecDeque<String>, end: End, wanted: &str) -> Vec<usize> {
+fn matches(list: &VecDeque<String>, end: ListEnd, wanted: &str) -> Vec<usize> {
     let mut found = Vec::from_iter((0..list.len()).filter(|at| list[*at] == wanted));
-    if end == End::Right {
+    if end == ListEnd::Right {
         found.reverse();
     }
     found
 }
 
-impl Run {
+impl ModelTest {
     fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.rng.below(bound as u64)).unwrap()
     }
@@ -87,7 +87,7 @@ impl Run {
     }
 
     /// Runs a command that adds or removes elements at an end of the list `key`.
-    fn change_end(&mut self, key: usize, end: End, grows: bool) {
+    fn change_end(&mut self, key: usize, end: ListEnd, grows: bool) {
         let (side, count, len) = (end.pick("L", "R"), self.count(), self.lists[key].len());
         let (line, expected) = match self.below(if grows { 8 } else { 5 }) {
             0 => (format!("{side}POP {key}"), bulk(pop(&mut self.lists[key], end).as_ref())),
@@ -96,7 +96,7 @@ impl Run {
                 (format!("{side}POP {key} {count}"), array(&Vec::from_iter(popped)))
             }
             2 => {
-                let (other, to) = (self.below(2), self.rng.pick(&[End::Left, End::Right]));
+                let (other, to) = (self.below(2), self.rng.pick(&[ListEnd::Left, ListEnd::Right]));
                 let moved = pop(&mut self.lists[key], end);
                 moved.iter().for_each(|it| push(&mut self.lists[other], to, it.clone()));
                 let [from, to] = [end, to].map(|it| it.pick("LEFT", "RIGHT"));
@@ -118,7 +118,7 @@ impl Run {
     }
 
     /// Runs a command that reads or changes any element of the list `key`, which is not empty.
-    fn use_element(&mut self, key: usize, end: End) {
+    fn use_element(&mut self, key: usize, end: ListEnd) {
         let len = self.lists[key].len();
         let near = self.count().min(len);
         let choices = [self.below(len), near - 1, len - near];
@@ -143,7 +143,7 @@ impl Run {
                 (format!("LSET {key} {at} \"{new}\""), Reply::Ok)
             }
             5 => {
-                list.insert(matches(list, End::Left, &old)[0] + end.pick(0, 1), new.clone());
+                list.insert(matches(list, ListEnd::Left, &old)[0] + end.pick(0, 1), new.clone());
                 let side = end.pick("BEFORE", "AFTER");
                 (format!("LINSERT {key} {side} \"{old}\" \"{new}\""), int(len + 1))
             }
@@ -183,12 +183,12 @@ fn lists_match_a_model_across_the_upgrade_to_chunks_on_both_engines() {
         let dir = tempfile::tempdir().unwrap();
         let engine = MirrorEngine::new(disk(dir.path()), MemoryEngine::new());
         let play = TestKeyspace::on(Box::new(engine), 6);
-        let mut run = Run { play, lists: Default::default(), rng: TestRng(seed), lengths };
+        let mut run = ModelTest { play, lists: Default::default(), rng: TestRng(seed), lengths };
         for step in 0..STEPS {
             if step == STEPS / 4 {
                 run.play.set_format(7);
             }
-            let (key, end) = (run.below(2), run.rng.pick(&[End::Left, End::Right]));
+            let (key, end) = (run.below(2), run.rng.pick(&[ListEnd::Left, ListEnd::Right]));
             if run.lists[key].is_empty() || run.below(2) == 0 {
                 // The second list stays short, so it is often small or empty.
                 let grows = run.lists[key].len() < [700, 20][key];

@@ -6,7 +6,7 @@ use quorate_engine::DeferReason;
 use super::disk;
 use crate::layout::space;
 use crate::testing::{TestKeyspace, records, words};
-use crate::{Budget, EntryContext};
+use crate::{EntryContext, ReadBudget};
 
 fn fill(play: &mut TestKeyspace, count: usize, length: usize) {
     let numbers = Vec::from_iter(0..count);
@@ -31,7 +31,7 @@ fn work(play: &mut TestKeyspace, lines: &str) -> u64 {
         for line in lines.split(';') {
             let args = OwnedArgs::new(words(line));
             let spec = command::lookup(args.as_args().at(0)).unwrap();
-            let tried = trial.try_command(&Budget::of_an_entry(), 0, spec, args.as_args(), 0);
+            let tried = trial.try_command(&ReadBudget::of_an_entry(), 0, spec, args.as_args(), 0);
             assert!(!tried.unwrap().reply.is_error(), "{line}");
         }
         trial.spent().records - before

@@ -3,7 +3,7 @@
 
 use std::f64::consts::{FRAC_PI_2, PI};
 
-use super::point::{Cell, Point, STEPS, degrees_of, meters_between};
+use super::point::{GeohashCell, Point, STEPS, degrees_of, meters_between};
 
 /// The shape of a search area, with its size in metres.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -17,13 +17,13 @@ pub(super) enum Shape {
 pub(super) struct Area {
     middle: Point,
     shape: Shape,
-    bound: Bound,
+    bound: DistanceFilter,
 }
 
 /// Rules out most points around an area without trigonometric functions. It computes a lower bound
 /// for the haversine of their distance, so it never changes a result.
 #[derive(Debug)]
-struct Bound {
+struct DistanceFilter {
     /// The largest difference in latitude, in radians.
     up_max: f64,
     /// The weights of the squared sines of half the differences in latitude and in longitude.
@@ -31,7 +31,7 @@ struct Bound {
     haversine_max: f64,
 }
 
-impl Bound {
+impl DistanceFilter {
     /// Covers all rounding errors many times over, as a factor and in radians (6 mm).
     const MARGIN: f64 = 1e-9;
 
@@ -87,7 +87,7 @@ fn steps(mut meters: f64, latitude: f64) -> u32 {
 
 impl Area {
     pub(super) fn new(middle: Point, shape: Shape) -> Self {
-        Self { middle, shape, bound: Bound::of(middle, shape) }
+        Self { middle, shape, bound: DistanceFilter::of(middle, shape) }
     }
 
     /// Returns the distance from `point` to the area's center, or `None` if the point is outside
@@ -127,7 +127,7 @@ impl Area {
     }
 
     /// Returns the cells that cover the area, in the order in which Redis visits them.
-    pub(super) fn cells(&self) -> Vec<Cell> {
+    pub(super) fn cells(&self) -> Vec<GeohashCell> {
         const AROUND: [(i64, i64); 9] =
             [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
         let [[west, east], [south, north]] = self.bounds();
@@ -138,14 +138,14 @@ impl Area {
             }
         };
         let steps = steps(reach, self.middle.latitude);
-        let mut cell = Cell::of(&self.middle, steps);
-        let ends = |cell: &Cell, east: i64, north: i64| cell.neighbour(east, north).bounds();
+        let mut cell = GeohashCell::of(&self.middle, steps);
+        let ends = |cell: &GeohashCell, east: i64, north: i64| cell.neighbour(east, north).bounds();
         let is_covered = ends(&cell, 0, 1)[1][1] >= north
             && ends(&cell, 0, -1)[1][0] <= south
             && ends(&cell, 1, 0)[0][1] >= east
             && ends(&cell, -1, 0)[0][0] <= west;
         if steps > 1 && !is_covered {
-            cell = Cell::of(&self.middle, steps - 1);
+            cell = GeohashCell::of(&self.middle, steps - 1);
         }
         let own = cell.bounds();
         let is_needed = |(x, y): &(i64, i64)| {

@@ -67,14 +67,14 @@ fn interleave(longitude: u64, latitude: u64) -> u64 {
 
 /// A rectangle of the map: one step in each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Cell {
+pub(super) struct GeohashCell {
     /// The step numbers of longitude and latitude, with their bits interleaved.
     pub(super) bits: u64,
     /// The number of bits per coordinate.
     pub(super) steps: u32,
 }
 
-impl Cell {
+impl GeohashCell {
     /// The cell that contains `point`, with `steps` bits per coordinate.
     pub(super) fn of(point: &Point, steps: u32) -> Self {
         let longitude = step(point.longitude, LONGITUDE_MAX, steps);
@@ -128,14 +128,14 @@ impl Point {
 
     /// Returns the sorted set score that encodes this location.
     pub(super) fn score(&self) -> u64 {
-        Cell::of(self, STEPS).bits
+        GeohashCell::of(self, STEPS).bits
     }
 
     /// Returns the center of the cell that `score` encodes.
     #[expect(clippy::cast_possible_truncation, reason = "a score of something else is no place")]
     #[expect(clippy::cast_sign_loss, reason = "likewise")]
     pub(super) fn of_score(score: f64) -> Self {
-        let cell = Cell { bits: score as u64, steps: STEPS };
+        let cell = GeohashCell { bits: score as u64, steps: STEPS };
         let [longitude, latitude] = cell.bounds().map(|[low, high]| f64::midpoint(low, high));
         Self {
             longitude: longitude.clamp(-LONGITUDE_MAX, LONGITUDE_MAX),
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn neighbours_touch_each_other_and_the_ends_of_the_map_meet() {
-        let cell = Cell::of(&Point { longitude: 2.35, latitude: 48.85 }, 9);
+        let cell = GeohashCell::of(&Point { longitude: 2.35, latitude: 48.85 }, 9);
         let [[west, east], [south, north]] = cell.bounds();
         assert!(west <= 2.35 && 2.35 < east && south <= 48.85 && 48.85 < north);
         assert_eq!(cell.neighbour(1, 0).bounds()[0][0], east);

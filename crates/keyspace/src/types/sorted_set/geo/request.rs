@@ -7,7 +7,7 @@ use super::point::Point;
 use super::{is, locate};
 use crate::context::number;
 use crate::context::stop::EarlyExit;
-use crate::types::dictionary::Dictionary;
+use crate::types::dictionary::CollectionView;
 use crate::types::sorted_set::score;
 
 /// The center of the search, given either as coordinates or as a member.
@@ -19,7 +19,7 @@ enum SearchCenter {
 
 impl SearchCenter {
     /// The position of `member`. Without a set nothing is searched, so any point will do.
-    fn member(set: Option<&Dictionary<'_>>, member: &[u8]) -> Result<Self, EarlyExit> {
+    fn member(set: Option<&CollectionView<'_>>, member: &[u8]) -> Result<Self, EarlyExit> {
         let nowhere = Point { longitude: 0.0, latitude: 0.0 };
         let found = set.map_or(Ok(Some(nowhere)), |set| locate(set, member))?;
         let refusal = || Reply::err("could not decode requested zset member");
@@ -110,7 +110,7 @@ impl<'a> Options<'a> {
         id: Id,
         args: Args<'a>,
         at: usize,
-        set: Option<&Dictionary<'_>>,
+        set: Option<&CollectionView<'_>>,
     ) -> Result<usize, EarlyExit> {
         let is_search = matches!(id, Id::Geosearch | Id::Geosearchstore);
         let may_store = matches!(id, Id::Georadius | Id::Georadiusbymember);
@@ -177,7 +177,7 @@ impl<'a> Request<'a> {
     pub(super) fn parse(
         id: Id,
         args: Args<'a>,
-        set: Option<&Dictionary<'_>>,
+        set: Option<&CollectionView<'_>>,
     ) -> Result<Self, EarlyExit> {
         let mut options = Options::default();
         let mut at = match id {

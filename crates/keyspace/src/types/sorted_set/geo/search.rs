@@ -12,10 +12,10 @@ use super::{coordinates, distance};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{EarlyExit, Outcome};
-use crate::types::dictionary::Dictionary;
+use crate::context::stop::{CommandResult, EarlyExit};
+use crate::types::dictionary::CollectionView;
 use crate::types::sorted_set::order::{self, Direction};
-use crate::types::sorted_set::slice::Slice;
+use crate::types::sorted_set::slice::MemberRange;
 use crate::types::sorted_set::{change, score};
 
 /// A member that was found.
@@ -27,7 +27,7 @@ struct FoundMember {
 }
 
 /// Returns the members of `set` that match `request`, in the requested order.
-fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>, EarlyExit> {
+fn find(set: &CollectionView<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>, EarlyExit> {
     let area = Area::new(request.middle, request.shape);
     let most = request.count.filter(|_| request.is_any).unwrap_or(usize::MAX);
     let mut found: Vec<FoundMember> = Vec::new();
@@ -36,7 +36,7 @@ fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>,
             break;
         }
         let between = cell.scores().map(|score| order::place(score, b""));
-        let slice = Slice { between, direction: Direction::Up, skip: 0, take: u64::MAX };
+        let slice = MemberRange { between, direction: Direction::Up, skip: 0, take: u64::MAX };
         slice.visit_until(set, &mut |member, score| {
             let point = Point::of_score(score);
             if let Some(meters) = area.distance(&point) {
@@ -56,9 +56,9 @@ fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>,
 
 /// GEOSEARCH, GEORADIUS_RO, GEORADIUSBYMEMBER_RO, and GEORADIUS and GEORADIUSBYMEMBER without STORE
 /// or STOREDIST.
-pub(super) fn search(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn search(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let record = on.find_kind(args.at(1), Kind::Zset)?;
-    let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
+    let set = record.as_ref().map(|record| CollectionView::of(on.reader, record)).transpose()?;
     let request = Request::parse(id, args, set.as_ref())?;
     let Some(set) = set else { return Ok(Reply::Array(Vec::new())) };
     let found = find(&set, &request)?;
@@ -78,7 +78,7 @@ pub(super) fn search(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// GEOSEARCHSTORE, and GEORADIUS and GEORADIUSBYMEMBER with STORE or STOREDIST.
-pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> CommandResult {
     let source = args.at(if id == Id::Geosearchstore { 2 } else { 1 });
     let place = on.place(source);
     let record = on.find(&place)?;
@@ -86,7 +86,7 @@ pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
         return Err(wrong_type());
     }
     let engine = on.store.engine();
-    let set = record.as_ref().map(|record| Dictionary::of(engine, record)).transpose()?;
+    let set = record.as_ref().map(|record| CollectionView::of(engine, record)).transpose()?;
     let request = Request::parse(id, args, set.as_ref())?;
     let Some(destination) = request.destination else { return Ok(Reply::syntax()) };
     let found = set.map_or(Ok(Vec::new()), |set| find(&set, &request))?;

@@ -9,7 +9,7 @@ use quorate_env::Mono;
 
 use super::{STEPS_MAX, State, Table, WATCHER_STEPS, Watcher, WatcherKey};
 use crate::clients::watchers::interval::Interval;
-use crate::clients::watchers::page::Page;
+use crate::clients::watchers::page::HistoryPage;
 
 /// If more watchers than this are behind, a catch-up read covers all keys instead of merging the
 /// watchers' key ranges.
@@ -44,7 +44,7 @@ impl Table {
         Some((interval, from))
     }
 
-    pub(in crate::clients::watchers) fn add_catch_up(&mut self, page: Page, now: Mono) {
+    pub(in crate::clients::watchers) fn add_catch_up(&mut self, page: HistoryPage, now: Mono) {
         self.pages.add_catch_up(page, now);
         self.sweep_cursor = Some(0);
     }

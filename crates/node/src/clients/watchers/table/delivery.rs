@@ -10,7 +10,7 @@ use quorate_consensus::planted::{self, PlantedBug};
 
 use super::{STEPS_MAX, State, StreamId, Table, WATCHER_STEPS, Watcher, WatcherKey};
 use crate::clients::watchers::page::bytes_of;
-use crate::clients::watchers::pages::Pages;
+use crate::clients::watchers::pages::PageCache;
 
 /// Once a notification reaches this size, no further revision is added to it. Many gRPC clients
 /// reject messages above 4 MiB.
@@ -159,7 +159,7 @@ impl Table {
 impl Watcher {
     /// Returns the watcher's next events up to revision `head`, as far as they are cached in
     /// `pages`, and advances the watcher's `next` revision past them.
-    fn read(&mut self, pages: &Pages, head: i64, steps: &mut usize) -> Vec<Arc<Event>> {
+    fn read(&mut self, pages: &PageCache, head: i64, steps: &mut usize) -> Vec<Arc<Event>> {
         let mut events = Vec::<Arc<Event>>::new();
         let mut bytes = 0;
         while self.next <= head && *steps < STEPS_MAX && bytes < NOTICE_BYTES {

@@ -4,7 +4,7 @@
 use quorate_env::Mono;
 
 use super::{STEPS_MAX, State, Table, WATCHER_STEPS};
-use crate::clients::watchers::page::Page;
+use crate::clients::watchers::page::HistoryPage;
 
 /// The changes that have yet to be dispatched to idle watchers.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,7 +35,7 @@ impl Table {
 
     /// Caches the page that [`Table::next_to_read`] has requested, and schedules its events for
     /// dispatch.
-    pub(in crate::clients::watchers) fn add_recent(&mut self, page: Page, now: Mono) {
+    pub(in crate::clients::watchers) fn add_recent(&mut self, page: HistoryPage, now: Mono) {
         // Ignore a stale page. While there are no watchers, the head jumps to the current revision,
         // so it may have moved during the read.
         if self.expects(page.from) && page.through > self.head {

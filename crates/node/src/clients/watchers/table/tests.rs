@@ -9,7 +9,7 @@ use quorate_api::versioned::{Event, EventKind, KeyRange, KeyValue};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::*;
-use crate::clients::watchers::page::Page;
+use crate::clients::watchers::page::HistoryPage;
 
 const HISTORY_TIME: Duration = Duration::from_secs(3600);
 
@@ -67,13 +67,13 @@ impl Fixture {
         self.table.create((stream, None), request, self.now).unwrap()
     }
 
-    fn page(&self, interval: Interval, from: i64) -> Page {
+    fn page(&self, interval: Interval, from: i64) -> HistoryPage {
         let through = self.revisions.current.min(from + 99);
         let is_in = |event: &&Event| {
             (from..=through).contains(&event.kv.mod_revision) && interval.contains(&event.kv.key)
         };
         let events = self.history.iter().filter(is_in).cloned().collect();
-        Page::new(interval, from, through, events)
+        HistoryPage::new(interval, from, through, events)
     }
 
     /// Runs one event loop iteration. Returns true if the table did any work.

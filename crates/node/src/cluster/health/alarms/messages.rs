@@ -7,15 +7,15 @@ use quorate_api::{CommandId, command, size};
 use quorate_consensus::NodeId;
 use quorate_replica::Replica;
 
-use crate::cluster::archive::Coverage;
+use crate::cluster::archive::CoverageTracker;
 use crate::cluster::health::gossip::Gossip;
 use crate::context::local::LocalNode;
 
 /// Additional inputs for the messages of backup, archive and shard alarms.
 #[derive(Clone, Copy)]
-pub(super) struct Details<'a> {
+pub(super) struct MessageInputs<'a> {
     pub(super) archive: &'a ArchiveStatus,
-    pub(super) coverage: &'a Coverage,
+    pub(super) coverage: &'a CoverageTracker,
     /// The reason why a shard split or move is blocked.
     pub(super) obstacle: Option<&'a str>,
     /// The limits of this node's buffer pool that clients have reached recently.
@@ -28,7 +28,7 @@ pub(super) fn alarm(
     scope: AlarmScope,
     raisers: &[NodeId],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
-    details: Details<'_>,
+    details: MessageInputs<'_>,
 ) -> Alarm {
     let history =
         || History::of(&local.identity.cluster.to_string(), replica.keyspace().backups().1);
@@ -113,7 +113,7 @@ fn cause_and_advice(
     kind: AlarmKind,
     members: &[String],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
-    Details { archive, coverage, obstacle, refusals }: Details<'_>,
+    MessageInputs { archive, coverage, obstacle, refusals }: MessageInputs<'_>,
 ) -> (String, String) {
     let who = &members.join(", ");
     let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());

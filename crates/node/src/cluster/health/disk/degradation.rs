@@ -23,7 +23,7 @@ const SAMPLE_MAX: Duration = Duration::from_secs(1);
 const COOLDOWN: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
-pub(super) struct Degradation {
+pub(super) struct SlowDiskDetector {
     /// The number of log writes at the latest sample.
     writes: u64,
     sampled_at: Mono,
@@ -35,7 +35,7 @@ pub(super) struct Degradation {
     cooldown_until: Mono,
 }
 
-impl Degradation {
+impl SlowDiskDetector {
     /// Samples the latest log write, if it is new. `fastest_voter` returns the lowest latency that
     /// another voter has reported.
     pub(super) fn record(

@@ -42,7 +42,7 @@ fn make_unreachable(member: &mut ObservedMember<'_>, time: Duration) {
     member.caught_up_for = None;
     member.healthy_for = None;
     member.failure =
-        (time >= MemberPolicy::default().replace_after).then_some(Failure::Unreachable);
+        (time >= MemberPolicy::default().replace_after).then_some(ReplacementReason::Unreachable);
 }
 
 fn reason(policy_input: &PolicyInput<'_>) -> String {
@@ -97,7 +97,7 @@ fn an_unreachable_voter_is_replaced_in_time_by_a_stable_spare_in_its_zone() {
 fn a_stalled_leader_transfers_its_leadership_and_is_then_replaced() {
     let policy = policy(&[]);
     let mut now = healthy_cluster(&policy, &["a", "b", "c"], &["a"]);
-    now.members[0].failure = Some(Failure::Stalled);
+    now.members[0].failure = Some(ReplacementReason::Stalled);
     assert_eq!(reason(&now), "n2 is to lead, because n1 made no progress for 5m");
     apply_step(&mut now, Step::TransferLeadership(NodeId(2)));
     assert_eq!(reason(&now), "n4 takes the vote of n1, because n1 made no progress for 5m");

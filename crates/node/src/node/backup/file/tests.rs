@@ -5,7 +5,7 @@ use quorate_api::prefix::Prefix;
 use quorate_api::shards::{ShardMap, Split};
 
 use super::*;
-use crate::node::backup::Part;
+use crate::node::backup::ShardSummary;
 use crate::node::shards::cluster_of_shard;
 
 fn header() -> Header {
@@ -133,10 +133,11 @@ fn with_shards() -> [Vec<u8>; 4] {
         block_writer.end(&mut part);
         part
     };
-    let shards = vec![Part { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }; 2];
+    let shards = vec![ShardSummary { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }; 2];
     let map = ShardMap::even(2);
     [
-        Contents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() }.encode(),
+        TableOfContents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() }
+            .encode(),
         part(0),
         part(1),
         part(2),
@@ -190,9 +191,9 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
     let map = ShardMap::even(1);
     let plan = map.plan_namespace(&[Prefix::new(3, "p").unwrap()]).unwrap();
     let map = map.after(&Split { number: 7, ..plan }).unwrap();
-    let shards = vec![Part { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }; 2];
+    let shards = vec![ShardSummary { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }; 2];
     let contents =
-        Contents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() };
+        TableOfContents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() };
     let start = contents.encode();
     assert_eq!(start[20], 4);
     assert_eq!(start[39..48], [1, 0, 0xff, 0x7f, 1, 0, 0xff, 0x7f, 30]);
@@ -210,9 +211,9 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
 fn a_header_with_a_census_has_the_documented_encoding() {
     let database = |physical| quorate_keyspace::snapshot::DatabaseCounts { physical, keys: 7 };
     let census = vec![Vec::from_iter((0..16).map(database))];
-    let shards = vec![Part { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }];
+    let shards = vec![ShardSummary { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }];
     let map = ShardMap::even(1);
-    let contents = Contents { header: header(), shards, versioned_keys: 6, map, census };
+    let contents = TableOfContents { header: header(), shards, versioned_keys: 6, map, census };
     let start = contents.encode();
     assert_eq!((start[20], start.len()), (5, 40 + 2 * 16));
     assert_eq!(start[35..44], [1, 0, 0xff, 0x7f, 0, 0, 7, 1, 7]);

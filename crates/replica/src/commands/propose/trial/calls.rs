@@ -12,7 +12,7 @@ use quorate_api::scope::is_cross_slot;
 use quorate_api::{Args, CommandId, Message, Reply, Span, Spec};
 use quorate_engine::EngineError;
 use quorate_keyspace::scripts::SHA_DIGITS;
-use quorate_keyspace::{Budget, Keyspace, reply_size};
+use quorate_keyspace::{Keyspace, ReadBudget, reply_size};
 use quorate_script::{Host, LogLevel, StopReason};
 
 use super::{AbortReason, TrialContext, log};
@@ -46,7 +46,7 @@ pub(super) struct TrialExecutor<'t> {
     /// The request has changed the data with a command that may grow it.
     pub(super) grows: bool,
     /// The memory limit for each read command that the request calls.
-    budget: Budget,
+    budget: ReadBudget,
     space: EntrySpace,
     /// The memory of the Pub/Sub messages that the entry's requests have published so far.
     pub(super) published_bytes: usize,
@@ -69,7 +69,7 @@ impl<'t> TrialExecutor<'t> {
             args: 0,
             has_written: false,
             grows: false,
-            budget: Budget::of_memory(memory.min(OUTPUT_BYTES_MAX as u64)),
+            budget: ReadBudget::of_memory(memory.min(OUTPUT_BYTES_MAX as u64)),
             space: EntrySpace::default(),
             published_bytes: 0,
             messages: Vec::new(),

@@ -38,7 +38,7 @@ pub(super) struct ForwardedBatchRange {
 /// A point at which the entry can be cut: the lengths of everything that the speculative execution
 /// has collected so far.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CutPoint {
+pub(super) struct RollbackPoint {
     requests: usize,
     bytes: usize,
     messages: usize,
@@ -47,8 +47,8 @@ pub(super) struct CutPoint {
 }
 
 impl TrialState<'_, '_, '_, '_> {
-    pub(super) fn here(&self) -> CutPoint {
-        CutPoint {
+    pub(super) fn here(&self) -> RollbackPoint {
+        RollbackPoint {
             requests: self.requests,
             bytes: self.out.len(),
             messages: self.calls.borrow().messages.len(),
@@ -59,7 +59,7 @@ impl TrialState<'_, '_, '_, '_> {
 
     /// Truncates the entry to the point `to`. The speculative state keeps the removed writes, so no
     /// request may execute afterwards.
-    pub(super) fn go_back(&mut self, to: CutPoint) {
+    pub(super) fn go_back(&mut self, to: RollbackPoint) {
         self.out.truncate(to.bytes);
         self.calls.borrow_mut().messages.truncate(to.messages);
         self.served.carried.truncate(to.carried);
@@ -82,7 +82,7 @@ impl TrialState<'_, '_, '_, '_> {
     }
 
     /// If the entry may end before the next request, records that point and returns it.
-    pub(super) fn mark_ending(&mut self) -> Option<CutPoint> {
+    pub(super) fn mark_ending(&mut self) -> Option<RollbackPoint> {
         (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
     }
 
@@ -139,7 +139,7 @@ impl TrialState<'_, '_, '_, '_> {
     }
 
     /// Cuts the entry, and returns how many requests it has.
-    pub(super) fn end_at(&mut self, ending: CutPoint) -> usize {
+    pub(super) fn end_at(&mut self, ending: RollbackPoint) -> usize {
         self.go_back(ending);
         if let Some(ForwardedBatchRange {
             node,

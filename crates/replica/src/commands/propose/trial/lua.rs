@@ -7,7 +7,7 @@ use quorate_api::functions::{self, Library, RestorePolicy};
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_api::{Args, CommandId, Reply, ReplyError, Spec, command};
 use quorate_keyspace::functions::put_command;
-use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
+use quorate_keyspace::scripts::{SEEN_BYTES_MAX, ScriptOrigin};
 use quorate_script::{StopReason, sha1_hex};
 
 use super::calls::TrialScriptHost;
@@ -45,7 +45,9 @@ impl<'c, 't> TrialState<'_, '_, 'c, 't> {
     ) -> Result<Reply, AbortReason> {
         let outcome = match (spec.id, LuaCodeRef::of(spec, args)) {
             (_, Some(wanted)) => self.call(db, spec, wanted, args),
-            (CommandId::ScriptLoad, _) => self.keep_script(db, spec, args.at(1), Origin::Load),
+            (CommandId::ScriptLoad, _) => {
+                self.keep_script(db, spec, args.at(1), ScriptOrigin::Load)
+            }
             (CommandId::FunctionLoad | CommandId::FunctionRestore, _) => {
                 self.add_libraries(db, spec, args)
             }
@@ -109,7 +111,7 @@ impl<'c, 't> TrialState<'_, '_, 'c, 't> {
                 return Ok(LuaCode::stored(self.calls.borrow_mut().use_script(db, sha)?)?);
             }
             LuaCodeRef::Text(body) if !self.calls.borrow().is_last_script(body) => {
-                self.keep_script(db, spec, body, Origin::Eval)?;
+                self.keep_script(db, spec, body, ScriptOrigin::Eval)?;
             }
             LuaCodeRef::Text(_) | LuaCodeRef::Function(_) => {}
         }
@@ -122,18 +124,18 @@ impl<'c, 't> TrialState<'_, '_, 'c, 't> {
         db: u8,
         spec: &Spec,
         body: &[u8],
-        origin: Origin,
+        origin: ScriptOrigin,
     ) -> Result<Reply, AbortReason> {
         let sha = sha1_hex(body);
-        if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
+        if origin == ScriptOrigin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
             let caller = self.caller(self.surroundings(db, spec));
             let (compiled, mut caller) = self.lua.compile(body, caller);
             compiled.map_err(|halt| why(halt, &mut caller))??;
-            if origin == Origin::Load || body.len() <= SEEN_BYTES_MAX {
+            if origin == ScriptOrigin::Load || body.len() <= SEEN_BYTES_MAX {
                 let spec = command::spec(CommandId::ScriptKeep);
                 let calls = &mut *self.calls.borrow_mut();
                 calls.call(db, spec, &[spec.name.as_bytes(), &sha, body, origin.word()])?;
-                calls.grows |= origin == Origin::Load;
+                calls.grows |= origin == ScriptOrigin::Load;
             }
         }
         Ok(Reply::bulk(&sha))

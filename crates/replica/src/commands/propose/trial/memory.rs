@@ -4,7 +4,7 @@
 use quorate_api::command::{Cost, Family};
 use quorate_api::{ErrorCode, Reply};
 use quorate_consensus::planted::{self, PlantedBug};
-use quorate_keyspace::Sizes;
+use quorate_keyspace::KeySizes;
 
 use super::{TrialState, TrialStopReason};
 use crate::encoding::entry::{Part, PartDecoder, WorkEstimate};
@@ -64,7 +64,7 @@ impl TrialState<'_, '_, '_, '_> {
         let memory_max = space.memory.saturating_add(work.memory_bytes());
         let extension = match part {
             Part::Command(one) if one.spec.cost() == Cost::ByValues => {
-                keyspace.extension(one.db, one.spec, parts.args(one), Sizes::GrownBy(0))
+                keyspace.extension(one.db, one.spec, parts.args(one), KeySizes::GrownBy(0))
             }
             _ => 0,
         };

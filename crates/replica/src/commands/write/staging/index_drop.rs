@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_api::{Answer, Error, Reply};
-use quorate_keyspace::DropStep;
+use quorate_keyspace::DropCursor;
 
 use super::{ATTEMPTS_MAX, StagingRequest};
 use crate::commands::write::batch::PendingWrites;
@@ -21,7 +21,7 @@ const DURATION_MAX: Duration = Duration::from_secs(3600);
 /// A running FT.DROPINDEX command, which has one step in progress.
 pub(super) struct IndexDrop {
     pub(super) request: StagingRequest,
-    step: DropStep,
+    step: DropCursor,
     /// Receives the replies to the steps.
     session: SharedSession,
     /// How often the current step has been submitted.
@@ -36,7 +36,7 @@ impl IndexDrop {
     ) -> Self {
         let mut started = Self {
             request,
-            step: DropStep::default(),
+            step: DropCursor::default(),
             session: SharedSession::default(),
             attempts: 0,
         };
@@ -61,18 +61,20 @@ impl IndexDrop {
     ) -> Poll<Answer> {
         while let Poll::Ready(answer) = self.session.poll_answer(cx) {
             match answer {
-                Ok(Reply::Error(error)) if self.step != DropStep::default() => {
+                Ok(Reply::Error(error)) if self.step != DropCursor::default() => {
                     // Do not advise a retry, because the name may now belong to another index.
                     let reason =
                         format!("FT.DROPINDEX deleted only some documents: {}", error.spelled());
                     return Poll::Ready(Err(Error::unknown(reason)));
                 }
                 Ok(reply) => {
-                    let Some(next) = DropStep::after(&reply) else { return Poll::Ready(Ok(reply)) };
+                    let Some(next) = DropCursor::after(&reply) else {
+                        return Poll::Ready(Ok(reply));
+                    };
                     self.step = next;
                     self.attempts = 0;
                 }
-                Err(error) if self.step == DropStep::default() => return Poll::Ready(Err(error)),
+                Err(error) if self.step == DropCursor::default() => return Poll::Ready(Err(error)),
                 Err(Error::NotApplied { .. } | Error::Overloaded { .. })
                     if self.attempts < ATTEMPTS_MAX => {}
                 Err(error) => return Poll::Ready(Err(interrupted(&error.to_string()))),

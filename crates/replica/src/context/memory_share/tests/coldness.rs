@@ -3,7 +3,7 @@
 use quorate_keyspace::COLDNESS_CLASSES;
 
 use super::{LIMIT, MIB, TestNode, TestShard, member};
-use crate::context::memory_share::{ColdnessHistogram, NodeMemoryUsage, NodeUsageCounters};
+use crate::context::memory_share::{EvictionHistogram, NodeMemoryUsage, NodeUsageCounters};
 
 const WARM: usize = 2;
 const COLD: usize = 12;
@@ -12,7 +12,7 @@ const COLD: usize = 12;
 fn sample(shard: &mut TestShard, class: usize) {
     let mut classes = vec![0; COLDNESS_CLASSES];
     classes[class] = shard.cached;
-    shard.share.part.profile = Some(ColdnessHistogram::new(classes, shard.held()));
+    shard.share.part.profile = Some(EvictionHistogram::new(classes, shard.held()));
     shard.look();
 }
 

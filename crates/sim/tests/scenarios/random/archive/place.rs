@@ -21,7 +21,7 @@ use quorate_sim::world::Random;
 use tokio::sync::mpsc;
 
 #[derive(Debug, Default)]
-pub(crate) struct Contents {
+pub(crate) struct BucketState {
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     /// If set, some calls fail, either before or after they take effect.
     pub(crate) faults: Option<Random>,
@@ -35,7 +35,7 @@ pub(crate) struct Contents {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FakeBucket(Arc<Mutex<Contents>>);
+pub(crate) struct FakeBucket(Arc<Mutex<BucketState>>);
 
 pub(crate) fn schedule() -> Schedule {
     let (every, archive_every) = (Duration::from_hours(1), Some(Duration::from_secs(1)));
@@ -43,7 +43,7 @@ pub(crate) fn schedule() -> Schedule {
 }
 
 impl FakeBucket {
-    pub(crate) fn contents(&self) -> MutexGuard<'_, Contents> {
+    pub(crate) fn contents(&self) -> MutexGuard<'_, BucketState> {
         self.0.lock().unwrap()
     }
 
@@ -51,7 +51,7 @@ impl FakeBucket {
         self.contents().faults.as_mut().is_some_and(|random| random.one_in(one_in))
     }
 
-    fn call<T>(&self, act: impl FnOnce(&mut Contents) -> Option<T>) -> io::Result<T> {
+    fn call<T>(&self, act: impl FnOnce(&mut BucketState) -> Option<T>) -> io::Result<T> {
         if self.is_struck(25) || self.contents().is_down {
             return Err(io::Error::other("the place has refused"));
         }

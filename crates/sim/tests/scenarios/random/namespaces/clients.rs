@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::check::linearizable;
-use quorate_sim::check::queue::{self, PushOutcome, Queues};
+use quorate_sim::check::queue::{self, PushOutcome, QueueHistory};
 use quorate_sim::client::connection::outcome;
 use quorate_sim::client::within;
 use quorate_sim::history::{ClientId, Command, History, Key, Outcome};
@@ -16,7 +16,7 @@ use quorate_sim::resp::Frame;
 use quorate_sim::shards::{database, in_database};
 use quorate_sim::world::{Random, TrueClock};
 
-use super::{Faults, Prefix};
+use super::{FaultMode, Prefix};
 use crate::memory::send;
 use crate::namespaces::{SECOND, text};
 use crate::queues::Connection;
@@ -81,7 +81,7 @@ fn requests(commands: &[Command], random: &mut Random) -> Vec<String> {
 #[derive(Default)]
 struct Observations {
     history: RefCell<History>,
-    queues: RefCell<Queues>,
+    queues: RefCell<QueueHistory>,
     /// Errors that only a fault may cause.
     failures: RefCell<Vec<String>>,
     /// Replies that no fault excuses.
@@ -93,7 +93,7 @@ struct Observations {
     is_stopping: Cell<bool>,
 }
 
-enum Role {
+enum ClientRole {
     Registers(Vec<Key>),
     Producer([Key; 2]),
     Consumer([Key; 2]),
@@ -111,21 +111,21 @@ struct Client {
 }
 
 impl Client {
-    async fn run(mut self, role: Role) {
+    async fn run(mut self, role: ClientRole) {
         while !self.records.is_stopping.get() {
             if self.connection.is_none() {
                 self.connection = Some(Connection::open(&self.env, &self.address).await);
                 self.client_id.connection += 1;
             }
             match &role {
-                Role::Registers(keys) => {
+                ClientRole::Registers(keys) => {
                     let length = self.random.within(1..4);
                     let operations = Vec::from_iter((0..length).map(|_| self.draw(keys)));
                     self.pipeline(operations).await;
                 }
-                Role::Producer(lists) => self.push(lists).await,
-                Role::Consumer(lists) => self.pop(lists).await,
-                Role::Scanner => {
+                ClientRole::Producer(lists) => self.push(lists).await,
+                ClientRole::Consumer(lists) => self.pop(lists).await,
+                ClientRole::Scanner => {
                     if let Err(Outcome::Unknown(_)) = self.flush_fill_and_scan().await {
                         self.await_recovery().await;
                     }
@@ -133,7 +133,7 @@ impl Client {
             }
             self.env.clock.sleep(self.random.duration(Duration::ZERO..SECOND / 8)).await;
         }
-        if let Role::Registers(keys) = role {
+        if let ClientRole::Registers(keys) = role {
             // Because this read uses all keys, the checker treats the keys as one object.
             self.pipeline(vec![keys.into_iter().map(Command::Get).collect()]).await;
         }
@@ -295,10 +295,13 @@ pub(super) struct Clients {
 
 impl Clients {
     pub(super) fn start(sim: &mut Sim, applications: Vec<KeyGroup>) -> Self {
-        let (records, mut roles) = (Rc::<Observations>::default(), vec![Role::Scanner]);
+        let (records, mut roles) = (Rc::<Observations>::default(), vec![ClientRole::Scanner]);
         for KeyGroup { registers, lists } in applications.iter().cloned() {
-            roles.extend([Role::Registers(registers.clone()), Role::Registers(registers)]);
-            roles.extend([Role::Producer(lists.clone()), Role::Consumer(lists)]);
+            roles.extend([
+                ClientRole::Registers(registers.clone()),
+                ClientRole::Registers(registers),
+            ]);
+            roles.extend([ClientRole::Producer(lists.clone()), ClientRole::Consumer(lists)]);
         }
         for (session, role) in (1_u32..).zip(roles) {
             let label = format!("client {session}");
@@ -321,13 +324,13 @@ impl Clients {
     }
 
     /// Stops the clients, and checks everything that they have observed.
-    pub(super) fn finish(self, sim: &mut Sim, faults: Faults) -> Verdict {
+    pub(super) fn finish(self, sim: &mut Sim, faults: FaultMode) -> Verdict {
         let Self { records, applications } = self;
         sim.run_for(SECOND);
         records.is_stopping.set(true);
         sim.until("all clients have stopped", |_| records.running.get() == 0);
         let mut wrong = records.wrong.take();
-        if faults == Faults::None {
+        if faults == FaultMode::None {
             wrong.extend(records.failures.take());
         }
         wrong.truncate(10);

@@ -34,7 +34,7 @@ pub(super) enum JoinMethod {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Flags {
+struct NodeFlags {
     port: u16,
     entry: JoinMethod,
 }
@@ -43,7 +43,7 @@ struct Flags {
 #[derive(Default)]
 pub(super) struct Shared {
     /// The flags of each node that has not been removed, by host number.
-    nodes: RefCell<BTreeMap<u64, Flags>>,
+    nodes: RefCell<BTreeMap<u64, NodeFlags>>,
     /// The keys whose writes were acknowledged. Each key is also its own value.
     pub(super) acknowledged: RefCell<BTreeSet<String>>,
     pub(super) stops_writing: Cell<bool>,
@@ -114,7 +114,7 @@ impl TestCluster {
         // A single node with a backup location soon loses a shard; three rarely lose the same one.
         let archivers = if seed.is_multiple_of(3) { 3 } else { 1 };
         let (shared, location) = (Rc::<Shared>::default(), FakeBucket::default());
-        let flags = Flags { port: PORT, entry: JoinMethod::Joins };
+        let flags = NodeFlags { port: PORT, entry: JoinMethod::Joins };
         shared.nodes.borrow_mut().extend([1, 2, 3].map(|number| (number, flags)));
         let look = move |spec: &mut NodeSpec| {
             let is_on_disk = (seed + spec.number).is_multiple_of(4);
@@ -184,7 +184,7 @@ impl TestCluster {
         let is_full = entry == JoinMethod::Joins && self.nodes().len() >= NODES_MAX;
         let number = Some(self.next_host).filter(|number| !is_full && *number <= HOSTS)?;
         self.next_host += 1;
-        self.shared.nodes.borrow_mut().insert(number, Flags { port: PORT, entry });
+        self.shared.nodes.borrow_mut().insert(number, NodeFlags { port: PORT, entry });
         crate::healing::join(&mut self.sim, number);
         Some(number)
     }

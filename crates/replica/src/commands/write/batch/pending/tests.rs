@@ -10,10 +10,10 @@ use quorate_consensus::{Index, Term};
 
 use super::*;
 use crate::commands::write::batch::{BatchFromFollower, NextEntryBatches, SCRIPTS_MAX};
-use crate::commands::write::in_flight::{ForwardedBatch, LossProof};
+use crate::commands::write::in_flight::{ForwardedBatch, WriteLossProof};
 use crate::commands::write::inbound::{FollowerBatches, LeaderQueue};
 use crate::context::session::{
-    CommandKind, QueuedCommand, ReadSizeClass, SharedSession, StartDecision, WideReadCounter,
+    CommandKind, QueuedCommand, ReadSizeClass, ScanReadCounter, SharedSession, StartDecision,
 };
 use crate::encoding::entry::{self, ApplyDurationClass, PartDecoder, WorkEstimate};
 use crate::state::machine::ReplyDestination;
@@ -43,11 +43,11 @@ fn evidence_reclaims_only_the_batches_that_it_proves_to_be_lost() {
         let lost = writes.in_flight.reclaim(loss_proof).forwarded;
         lost.into_iter().flat_map(|sent| sent.batch.parts).collect::<Vec<_>>()
     };
-    assert_eq!(reclaim(LossProof::LaterTerm(Term(1))), b"");
-    assert_eq!(reclaim(LossProof::LaterTerm(Term(2))), b"1");
-    assert_eq!(reclaim(LossProof::Refused { number: 3 }), b"3");
-    assert_eq!(reclaim(LossProof::LaterWrite { number: 4 }), b"2");
-    assert_eq!(reclaim(LossProof::LaterTerm(Term(3))), b"45");
+    assert_eq!(reclaim(WriteLossProof::LaterTerm(Term(1))), b"");
+    assert_eq!(reclaim(WriteLossProof::LaterTerm(Term(2))), b"1");
+    assert_eq!(reclaim(WriteLossProof::Refused { number: 3 }), b"3");
+    assert_eq!(reclaim(WriteLossProof::LaterWrite { number: 4 }), b"2");
+    assert_eq!(reclaim(WriteLossProof::LaterTerm(Term(3))), b"45");
 }
 
 fn forwarded(number: u64) -> BatchFromFollower {
@@ -212,7 +212,7 @@ fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
         demand: crate::context::admission::demand::WriteDemand::default(),
     });
     let (reply_handle, part) =
-        session.release(writes.accepts_reads(), &WideReadCounter::default()).unwrap();
+        session.release(writes.accepts_reads(), &ScanReadCounter::default()).unwrap();
     writes.place(PipelinedReadOrder::After, reply_handle, &part, None);
 }
 
@@ -318,7 +318,9 @@ fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first(
     };
     // The refusal of the last two overtakes the entries with the first three.
     assert_eq!(
-        counts(writes.in_flight.reclaim(LossProof::Refused { number: first + 3 }).forwarded.pop()),
+        counts(
+            writes.in_flight.reclaim(WriteLossProof::Refused { number: first + 3 }).forwarded.pop()
+        ),
         Some((2, 4))
     );
     assert_eq!(counts(writes.in_flight.take_applied(first, 1, Mono::default())), Some((1, 2)));
