@@ -79,3 +79,18 @@ fn scripts_of_local_and_remote_shards_publish_in_the_order_of_their_pipeline() {
         }
     }
 }
+
+#[test]
+fn a_publish_follows_the_thousands_of_messages_of_an_earlier_script() {
+    let cluster = three_machines(&[]);
+    let mut connection = connect(cluster.addr(1)).unwrap();
+    let mut subscriber = connection.as_pubsub();
+    subscriber.subscribe("news").unwrap();
+    let script = "for number = 0, 9999 do redis.call('PUBLISH', 'news', number) end";
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("EVAL").arg(script).arg(1).arg(KEYS[0]).publish("news", 10_000);
+    pipeline.exec(&mut connect(cluster.addr(0)).unwrap()).unwrap();
+    for number in 0..=10_000 {
+        assert_eq!(subscriber.get_message().unwrap().get_payload::<usize>().unwrap(), number);
+    }
+}
