@@ -5,7 +5,6 @@ use redis::RedisResult;
 use super::{three_machines, wait_for_members};
 use crate::client::connect;
 use crate::cluster::{Cluster, JoinMode};
-use crate::http;
 use crate::patience::{LONG, until};
 use crate::quorate::done;
 
@@ -59,14 +58,9 @@ fn scripts_of_local_and_remote_shards_publish_in_the_order_of_their_pipeline() {
     cluster.add(JoinMode::Join);
     wait_for_members(&cluster, "n1 n2 n3 n4");
     done(&["shard", "balance", "--addr", cluster.addr(0)]);
-    until("every node lacks the replica of a shard", LONG, || {
-        let lacks = |node, shard| {
-            let log = http::get(cluster.addr(node), &format!("/v1/log?shard={shard}"));
-            log.is_ok_and(|log| log.text().contains("this node has no replica"))
-        };
-        let complete = (0..4).find(|node| !(1..=4).any(|shard| lacks(*node, shard)));
-        complete.map_or(Ok(()), |node| Err(format!("n{} has all shards", node + 1)))
-    });
+    for node in 0..4 {
+        cluster.wait_for_log(node, "this member has left its shard");
+    }
     let mut attempt = 0;
     for publisher in 0..4 {
         // A leadership transfer may fail a script, so each attempt has its own channel.
@@ -91,6 +85,26 @@ fn a_publish_follows_the_thousands_of_messages_of_an_earlier_script() {
     pipeline.cmd("EVAL").arg(script).arg(1).arg(KEYS[0]).publish("news", 10_000);
     pipeline.exec(&mut connect(cluster.addr(0)).unwrap()).unwrap();
     for number in 0..=10_000 {
+        assert_eq!(subscriber.get_message().unwrap().get_payload::<usize>().unwrap(), number);
+    }
+}
+
+#[test]
+fn a_staged_transaction_publishes_after_a_slow_script_of_another_shard() {
+    let cluster = three_machines(&[]);
+    let mut connection = connect(cluster.addr(1)).unwrap();
+    let mut subscriber = connection.as_pubsub();
+    subscriber.subscribe("news").unwrap();
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("EVAL").arg(SCRIPT).arg(1).arg(KEYS[0]).arg("news").arg(0).arg(100_000_000);
+    pipeline.cmd("MULTI");
+    (0..70_000).for_each(|_| _ = pipeline.incr(KEYS[1], 1));
+    pipeline.cmd("EVAL").arg(SCRIPT).arg(1).arg(KEYS[1]).arg("news").arg(1).arg(0);
+    pipeline.cmd("EXEC").publish("news", 2);
+    let mut publisher = connect(cluster.addr(0)).unwrap();
+    publisher.set_read_timeout(Some(LONG)).unwrap();
+    pipeline.exec(&mut publisher).unwrap();
+    for number in 0..3 {
         assert_eq!(subscriber.get_message().unwrap().get_payload::<usize>().unwrap(), number);
     }
 }

@@ -495,7 +495,7 @@ impl Proposer<'_> {
     /// Proposes the entry `made`, which was built from the batches `taken` and has its timestamp.
     fn propose_entry(&mut self, taken: NextEntryBatches, made: BuiltEntry, source: BuildMethod) {
         assert!(self.next_entry.is_idle(), "a trial or draft needs this log index");
-        let BuiltEntry { entry: mut bytes, messages, bounds, .. } = made;
+        let BuiltEntry { entry: mut bytes, messages, has_logged_messages, bounds, .. } = made;
         let NextEntryBatches { attempts, mut batch, inbound } = taken;
         let Self { on, writes, cleanup, .. } = self;
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
@@ -529,6 +529,7 @@ impl Proposer<'_> {
                     is_killed,
                     answers,
                     messages,
+                    has_logged_messages,
                     bounds,
                     since,
                 };

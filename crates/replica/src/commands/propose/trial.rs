@@ -106,6 +106,8 @@ pub(crate) struct BuiltEntry {
     pub(crate) has_refused_large: bool,
     /// The Pub/Sub messages that the leader publishes when the entry is applied.
     pub(crate) messages: Vec<Message>,
+    /// The entry carries messages of a request that was not forwarded.
+    pub(crate) has_logged_messages: bool,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
     pub(crate) bounds: free_space::EntryGrowthBounds,
@@ -168,6 +170,7 @@ pub(crate) fn make_entry(
                 pieces: run.pieces,
                 has_refused_large: run.has_refused_large,
                 messages,
+                has_logged_messages: run.has_logged_messages,
                 kept,
                 bounds,
                 served: run.served,
@@ -245,6 +248,7 @@ struct TrialState<'a, 's, 'c, 't> {
     served: ServedClients,
     pieces: Option<Box<Pieces>>,
     has_refused_large: bool,
+    has_logged_messages: bool,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// How many requests of the input the entry has so far.
@@ -284,6 +288,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             served: ServedClients::default(),
             pieces: None,
             has_refused_large: false,
+            has_logged_messages: false,
             reply: Vec::with_capacity(256),
             requests: 0,
             origin: None,
@@ -501,6 +506,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
         } else {
             Vec::new()
         };
+        self.has_logged_messages |= !messages.is_empty() && !self.is_forwarded();
         let calls = &*self.calls.borrow();
         self.reply.clear();
         let taken = calls.out.len() + messages.iter().map(Message::weight).sum::<usize>();

@@ -195,9 +195,7 @@ impl ReadScriptHost<'_> {
         let args = OwnedArgs::new(words);
         match (self.state.read)(self.around.db, spec, args.as_args()) {
             // A SORT that has reached another namespace ends the script, even under `pcall`.
-            Ok(ReadOutcome::Reply(reply))
-                if !matches!(&reply, Reply::Error(it) if is_cross_slot(it)) =>
-            {
+            Ok(ReadOutcome::Reply(reply)) if !matches!(&reply, Reply::Error(it) if is_cross_slot(it)) => {
                 Ok(reply)
             }
             other => {

@@ -48,6 +48,8 @@ pub(crate) struct ProposedEntry {
     pub(crate) answers: usize,
     /// The Pub/Sub messages that the entry does not carry. They are published when it is applied.
     pub(crate) messages: Vec<Message>,
+    /// True if the entry carries messages for a shard router that this node serves.
+    pub(crate) has_logged_messages: bool,
     pub(crate) bounds: EntryGrowthBounds,
     pub(crate) since: Mono,
 }
@@ -205,10 +207,7 @@ impl InFlightWrites {
 
     /// True if a write may have messages, which no other member can publish.
     pub(crate) fn has_messages(&self) -> bool {
-        let has_routed_scripts = |batch: &LocalWriteBatch| {
-            batch.work.scripts > 0 && batch.reply_handles.iter().any(ReplyHandle::holds_messages)
-        };
-        self.proposed.iter().any(|it| !it.messages.is_empty() || has_routed_scripts(&it.batch))
+        self.proposed.iter().any(|it| !it.messages.is_empty() || it.has_logged_messages)
             || self.forwarded.values().any(|sent| sent.batch.work.scripts > 0)
     }
 

@@ -43,6 +43,9 @@ impl StagedTransaction {
         (conditions, encoded): (AclPreconditions, Vec<u8>),
     ) -> Self {
         let session = SharedSession::default();
+        if reply_handle.holds_messages() {
+            session.hold_messages();
+        }
         let mut started = Self {
             reply_handle,
             conditions,
@@ -83,7 +86,7 @@ impl StagedTransaction {
     /// the last step.
     pub(super) fn poll(
         &mut self,
-        on: &ReplicaContext,
+        on: &mut ReplicaContext,
         writes: &mut PendingWrites,
         cx: &mut Context<'_>,
     ) -> Poll<Answer> {
@@ -102,6 +105,13 @@ impl StagedTransaction {
             }
             self.submit_step(on, writes);
         };
+        // A shard router publishes the messages of the transaction's scripts with the reply.
+        let messages = Vec::from_iter(self.session.release_messages());
+        if self.reply_handle.holds_messages() && !messages.is_empty() {
+            self.reply_handle.attach_messages(messages);
+        } else {
+            on.effects.push_messages(messages);
+        }
         // If this write fails, housekeeping removes the pieces later.
         if let Some(object) = &self.object {
             writes.push_own(on, CommandId::StageDrop, &[object]);
