@@ -172,14 +172,14 @@ pub(super) fn zremrange(on: &mut WriteContext<'_>, by: RangeKind, args: Args<'_>
     let wanted = range(by, args)?;
     let mut set = ZsetEditor::open(on, args.at(1))?;
     let slice = wanted.slice(&set.view(on), Direction::Up)?;
-    let removed = set.take(on, &slice)?;
+    let removed = set.remove_range(on, slice)?;
     let event = match by {
         RangeKind::Rank => "zremrangebyrank",
         RangeKind::Score => "zremrangebyscore",
         RangeKind::Name => "zremrangebylex",
     };
     set.close_as(on, event)?;
-    Ok(length(removed.len()))
+    Ok(Reply::Int(removed.cast_signed()))
 }
 
 /// Members with their scores, as a list of pairs, which is flat in RESP2.

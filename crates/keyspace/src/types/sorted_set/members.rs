@@ -5,7 +5,7 @@ use quorate_engine::EngineError;
 
 use super::known_fences::FenceCache;
 use super::slice::{Member, MemberRange};
-use super::{fences, score};
+use super::{fences, order, score};
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
 use crate::store::event::KeyspaceEvent;
@@ -13,6 +13,9 @@ use crate::types::dictionary::CollectionView;
 use crate::types::editing::{CollectionEditor, Storage};
 use crate::types::gathered::MemberBuffer;
 use crate::types::packed;
+
+/// The removal of a range copies at most this many members at a time.
+const BATCH_MEMBERS: u64 = 1024;
 
 pub(super) struct ZsetEditor<'k> {
     all: CollectionEditor<'k>,
@@ -176,6 +179,35 @@ impl<'k> ZsetEditor<'k> {
             self.remove(on, member, *score)?;
         }
         Ok(members)
+    }
+
+    /// Removes the members of an ascending `slice`, and returns their number.
+    pub(super) fn remove_range(
+        &mut self,
+        on: &mut WriteContext<'_>,
+        mut slice: MemberRange,
+    ) -> Result<u64, EngineError> {
+        let wanted = slice.take;
+        slice.take = wanted.min(BATCH_MEMBERS);
+        let mut batch = slice.members(&self.view(on))?;
+        let mut count = batch.len() as u64;
+        if count == BATCH_MEMBERS {
+            (count, slice.take) = (0, wanted);
+            slice.visit(&self.view(on), &mut |_, _| count += 1)?;
+        }
+        if count == self.len() {
+            self.all.clear();
+            return Ok(count);
+        }
+        let mut left = count;
+        loop {
+            batch.iter().try_for_each(|(member, score)| self.remove(on, member, *score))?;
+            left -= batch.len() as u64;
+            let Some((member, score)) = batch.last().filter(|_| left > 0) else { return Ok(count) };
+            slice.between[0] = order::place(*score, member);
+            (slice.skip, slice.take) = (0, left.min(BATCH_MEMBERS));
+            batch = slice.members(&self.view(on))?;
+        }
     }
 
     /// Writes what has changed.

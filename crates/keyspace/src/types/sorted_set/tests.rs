@@ -474,6 +474,18 @@ fn a_large_sorted_set_is_copied_renamed_combined_and_cleared() {
 }
 
 #[test]
+fn ranges_of_several_batches_are_removed_exactly() {
+    let mut play = large(8_000);
+    assert_eq!(play.say("ZREMRANGEBYRANK z 100 2147"), "2048");
+    assert_eq!(play.say("ZRANGE z 99 100"), r#"["member:99" "member:2148"]"#);
+    assert_eq!(play.say("ZREMRANGEBYSCORE z (3000 5500"), "2500");
+    assert_eq!(play.say("ZRANGE z 3000 5501 BYSCORE"), r#"["member:3000" "member:5501"]"#);
+    audit(&play.keyspace);
+    assert_eq!(play.say("ZREMRANGEBYSCORE z -inf +inf"), "3452");
+    assert_eq!(play.say("EXISTS z"), "0");
+}
+
+#[test]
 fn a_large_sorted_set_is_scanned_completely() {
     let mut play = large(1_000);
     let (mut cursor, mut met) = ("0".to_owned(), BTreeMap::new());
