@@ -118,11 +118,7 @@ pub(crate) fn elements(
     on: &ReadContext<'_>,
     args: Args<'_>,
     kind: Kind,
-    take: impl Fn(
-        &[u8],
-        Option<&FoundValue<'_>>,
-        &mut ListReplyBuilder<'_>,
-    ) -> Result<(), EngineError>,
+    take: impl Fn(&[u8], Option<&FoundValue<'_>>, &mut ListReplyBuilder<'_>) -> Result<(), EngineError>,
 ) -> CommandResult {
     let cursor = cursor(args.at(2)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(3), Some(kind))?;
