@@ -5,8 +5,9 @@
 //! 1. parses a [`SearchRequest`] against the index's [`Definition`];
 //! 2. fills in the [`Statistics`] from which the scores are computed;
 //! 3. enumerates the keys under the index's prefixes, or only the candidates of
-//! [`SearchRequest::plan`]; 4. offers each [`Document`] to a [`Collector`], which counts its
-//! [`WorkBudget`]; 5. loads the requested [`Content`] for the rows of the [`Results`].
+//!    [`SearchRequest::plan`];
+//! 4. offers each [`Document`] to a [`Collector`], which counts its [`WorkBudget`];
+//! 5. loads the requested [`Content`] for the rows of the [`Results`].
 
 mod arguments;
 mod collector;
