@@ -227,6 +227,8 @@ fn bulk_loads_see_no_error_during_the_split_of_a_shard() {
     // The split starts first, because its learners cannot catch up over saturated links.
     assert_eq!(order(sim, "GROW 3"), ok());
     sim.until("the split is planned", |sim| layout(sim).split.is_some());
+    sim.run_for(Duration::from_millis(100));
+    assert_eq!(layout(sim).map.count(), 2, "the split has ended before the loads");
     let loads = [leader, leader % 3 + 1].map(|node| EndlessLoad::start(sim, node));
     sim.until("there are three shards", |sim| layout(sim).map.count() == 3);
     loads.iter().for_each(|load| load.is_stopped.set(true));
