@@ -11,6 +11,10 @@ use bytes::Bytes;
 use crate::limits::CHANNEL_BYTES_MAX;
 use crate::{Answer, Args, Error, KeyEvents, OwnedArgs, Reply, glob};
 
+/// The first cluster format in which a script's messages return to the client's node, in the
+/// script's entry or with a shard's reply.
+pub const SCRIPT_MESSAGES_FORMAT: u64 = 7;
+
 /// Whether a topic is a channel, a pattern or a shard channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKind {

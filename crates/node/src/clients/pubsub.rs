@@ -19,7 +19,6 @@ mod reports;
 pub(crate) mod root_hub;
 mod route;
 mod run;
-mod script_messages;
 mod sources;
 mod table;
 #[cfg(test)]

@@ -68,8 +68,6 @@ const ACL_VERSION: u8 = 8;
 const SCOPE: u8 = 9;
 const HOUSEKEEP_INDEXES: u8 = 10;
 const TRIED_MESSAGES: u8 = 11;
-/// The first cluster format in which an entry can carry a script's messages.
-pub(crate) const MESSAGES_FORMAT: u64 = 7;
 
 /// The bytes are not an entry of this version: the replica can't apply it and must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -265,11 +265,6 @@ impl Client {
             let submission = self.queue.get(position_of(sequence, self.first_sequence));
             let can_retry = session.sent.len() <= unsent
                 || submission.is_some_and(|submission| submission.kind == RequestKind::Read);
-            let is_script =
-                submission.is_some_and(|submission| submission.kind == RequestKind::Script);
-            if is_script && !can_retry && session.returns_messages {
-                routes.root.hub().report_lost_reply();
-            }
             let error = if can_retry {
                 Error::moved()
             } else {
@@ -506,7 +501,8 @@ impl Client {
 #[inline]
 fn publish_messages(routes: &Routes, response: &mut Response) {
     if !response.messages.is_empty() {
-        routes.root.hub().publish_script_messages(std::mem::take(&mut response.messages));
+        let hub = routes.root.hub();
+        std::mem::take(&mut response.messages).into_iter().for_each(|message| hub.enqueue(message));
     }
 }
 

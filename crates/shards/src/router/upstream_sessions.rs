@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate_api::acl::AclVersion;
+use quorate_api::channels::SCRIPT_MESSAGES_FORMAT;
 use quorate_api::command::{self, Family, Merge, Routing};
 use quorate_api::delivery::Recipient;
 use quorate_api::scope::{FullScope, ScopedSession};
@@ -23,9 +24,6 @@ use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::{RequestBody, SavedRequest};
 use super::script_cache::{Sha, SharedScripts};
 use super::submission::{ClientRequest, RequestKind};
-
-/// The first cluster format in which every node understands [`BoxedRequest::ReturnMessages`].
-const RETURN_MESSAGES_FORMAT: u64 = 7;
 
 /// The capacity to which a session's oversized queue of in-flight requests shrinks when it becomes
 /// empty.
@@ -212,7 +210,7 @@ impl UpstreamSessions {
     /// already does so or may be too old.
     fn request_messages(&mut self, routes: &mut Routes, upstream: UpstreamId) {
         let Some(session) = self.find(upstream) else { return };
-        if session.returns_messages || routes.root.format() < RETURN_MESSAGES_FORMAT {
+        if session.returns_messages || routes.root.format() < SCRIPT_MESSAGES_FORMAT {
             return;
         }
         session.returns_messages = true;

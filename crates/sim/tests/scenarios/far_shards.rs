@@ -7,6 +7,7 @@ use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_sim::resp::Frame;
 use quorate_sim::world::KillMode;
 
+use crate::failover::Client;
 use crate::healing::{in_zones, join, members};
 use crate::sim::{Sim, ok};
 use crate::splits::change_layout;
@@ -104,6 +105,26 @@ fn commands_scripts_and_requests_reach_a_shard_on_other_machines() {
     assert_eq!(asked.each_ref().map(heard), [["hello"]; 2]);
     let refusal = sim.ask(4, &["SCRIPT", "KILL"]).0;
     assert!(matches!(&refusal, Frame::Error(text) if text.starts_with("NOTBUSY")), "{refusal:?}");
+}
+
+#[test]
+fn a_link_that_breaks_during_a_script_costs_no_acknowledged_message_and_no_subscriber() {
+    let mut sim = with_a_far_shard();
+    let subscribers = [1, 4].map(|number| Client::of(&mut sim, number, &[&["SUBSCRIBE", "news"]]));
+    let script = "return redis.call('PUBLISH', 'news', ARGV[1])";
+    let publish = |sim: &mut Sim, text| sim.ask(4, &["EVAL", script, "1", KEY, text]).0;
+    assert!(matches!(publish(&mut sim, "before"), Frame::Int(_)));
+    let replica = far_end(&mut sim);
+    sim.cut_both_ways(4, replica);
+    let lost = publish(&mut sim, "unknown");
+    assert!(matches!(&lost, Frame::Error(text) if text.starts_with("UNKNOWN")), "{lost:?}");
+    sim.run_for(20 * SECOND);
+    assert!(matches!(publish(&mut sim, "after"), Frame::Int(_)));
+    sim.run_for(3 * SECOND);
+    for subscriber in subscribers {
+        assert_eq!(subscriber.messages(), ["before", "after"]);
+        assert!(!subscriber.is_closed.get());
+    }
 }
 
 #[test]

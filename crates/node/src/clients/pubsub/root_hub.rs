@@ -1,8 +1,8 @@
 //! Connects a node's shard members to the root group's pub/sub hub, which holds all subscribers of
 //! the node.
 //!
-//! When a Lua script publishes a message, only the shard member that received the script has that
-//! message. The member passes it to the root group's hub, which sends it to all nodes.
+//! A shard member returns a script's messages to the client's router, or keeps them if it reports
+//! an unknown outcome. Either passes the messages to its node's hub, which sends them to all nodes.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicUsize;
@@ -44,8 +44,6 @@ pub(super) struct Shared {
     charge: Charge,
     /// The number of messages that were dropped, for example because the queue was full.
     lost: usize,
-    /// True once a script of this node's clients has published.
-    pub(super) has_script_messages: bool,
     waker: Option<Waker>,
 }
 
@@ -83,8 +81,9 @@ impl RootHub {
         self.lock().lost += 1;
     }
 
-    /// Queues a message for the root group's hub to publish, or drops it if the queue is full.
-    pub(super) fn enqueue(&self, message: Message) {
+    /// Queues a script's message for the root group's hub, which publishes it ahead of every later
+    /// `PUBLISH` on this node. Drops the message and reports the loss if the queue is full.
+    pub fn enqueue(&self, message: Message) {
         let mut shared = self.lock();
         if !shared.push(message, None) {
             shared.lost += 1;

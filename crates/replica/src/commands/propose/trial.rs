@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::StoredUser;
+use quorate_api::channels::SCRIPT_MESSAGES_FORMAT;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX, OUTPUT_BYTES_MAX};
 use quorate_api::scope::FullScope;
 use quorate_api::{CommandId, ErrorCode, Message, Reply, ReplyError};
@@ -501,7 +502,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
         // The client's node publishes the messages, so that they stay in order with its PUBLISH.
         // A shard router, whose requests have a scope, needs them together with the reply.
         let is_relayed = self.is_forwarded() || parts.conditions().scope.is_some();
-        let messages = if is_relayed && self.inputs.format >= entry::MESSAGES_FORMAT {
+        let messages = if is_relayed && self.inputs.format >= SCRIPT_MESSAGES_FORMAT {
             self.calls.borrow_mut().messages.split_off(earlier_messages)
         } else {
             Vec::new()
