@@ -58,6 +58,6 @@ fn main() -> Outcome {
 }
 
 #[test]
-fn one_leads_and_another_takes_over() {
+fn a_second_candidate_takes_over_from_the_elected_leader() {
     main().expect("the example succeeds");
 }

@@ -90,6 +90,6 @@ fn main() -> Outcome {
 }
 
 #[test]
-fn the_copy_follows_over_the_loss_of_a_node() {
+fn the_local_configuration_copy_stays_current_when_a_node_fails() {
     main().expect("the example succeeds");
 }

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn quick_runs_once_unless_told_otherwise() {
+    fn the_quick_flag_makes_one_run_unless_the_runs_flag_is_given() {
         let Ok(Action::Run(quick)) = of("--quick") else { panic!("refused") };
         assert_eq!(quick.runs(), 1);
         let Ok(Action::Run(quick)) = of("--quick --runs 5 --only get,etcd") else {

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heads_say_how_long_the_body_is() {
+    fn response_headers_determine_the_body_length() {
         let head = parse_head(b"HTTP/1.1 200 OK\r\nDate: x\r\ncontent-LENGTH: 12").unwrap();
         assert_eq!((head.status, head.length), (200, BodyLength::Bytes(12)));
         let empty = parse_head(b"HTTP/1.1 204 No Content\r\netag: 1").unwrap();

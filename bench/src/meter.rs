@@ -110,13 +110,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ticks_are_found_behind_a_hostile_name() {
+    fn cpu_ticks_are_parsed_from_proc_stat_despite_parentheses_in_the_process_name() {
         let stat = "7 (a) b) c) S 1 2 3 4 -1 5 6 7 8 9 40 2 0 0 20 0 1 0 55";
         assert_eq!(stat_ticks(stat), Some(42));
     }
 
     #[test]
-    fn own_work_is_measured() {
+    fn the_meter_reads_the_cpu_time_and_peak_memory_of_the_current_process() {
         let before = read(std::process::id()).unwrap();
         let mut sum = 0u64;
         let start = std::time::Instant::now();

@@ -140,7 +140,7 @@ mod tests {
     use crate::case::Case;
 
     #[test]
-    fn a_planned_contender_without_numbers_misses_and_one_that_was_left_out_is_not_judged() {
+    fn a_planned_server_without_results_misses_its_target_and_others_are_not_judged() {
         let contenders =
             vec![ServerUnderTest { kind: ServerKind::Quorate3, ask: TargetNode::Leader }];
         // The GET target applies only to lease reads.

@@ -83,7 +83,7 @@ fn tiny_run_measures_every_contender() {
 }
 
 #[test]
-fn replicas_and_members_that_are_apart_are_measured() {
+fn the_peers_benchmark_measures_waitaof_lease_reads_and_a_delayed_network() {
     if !is_there("redis-server") || !is_there("valkey-server") {
         eprintln!("skipped: there is no redis-server or no valkey-server");
         return;
@@ -105,7 +105,7 @@ fn replicas_and_members_that_are_apart_are_measured() {
 }
 
 #[test]
-fn jobs_are_measured_from_producers_and_from_a_backlog() {
+fn the_bullmq_benchmark_runs_with_live_producers_and_with_a_backlog() {
     let bullmq = Path::new(env!("CARGO_MANIFEST_DIR")).join("jobs/node_modules");
     if !is_there("redis-server") || !is_there("valkey-server") || !bullmq.exists() {
         eprintln!("skipped: there is no redis-server, no valkey-server or no BullMQ");
@@ -152,7 +152,7 @@ fn engines_are_measured_side_by_side_and_compared() {
 }
 
 #[test]
-fn waits_are_measured_beside_each_large_command() {
+fn the_stalls_benchmark_reports_a_row_for_each_large_command() {
     let quorate = quorate().display().to_string();
     let output = bench(&["stalls", "--elements", "10000", "--quorate", &quorate]);
     let said = String::from_utf8_lossy(&output.stdout);

@@ -44,7 +44,7 @@ fn nodes_join_and_status_shows_them_from_everywhere() {
 }
 
 #[test]
-fn a_waiting_node_is_recognized_and_can_be_added() {
+fn a_node_without_a_cluster_is_reported_by_status_and_can_be_added_over_http() {
     let dir = TestDir::new();
     let first = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     let second = Node::start_as("n2", &dir.path().join("n2"), &[]);

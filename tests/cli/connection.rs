@@ -70,7 +70,7 @@ impl SavedLogin {
 }
 
 #[test]
-fn a_saved_connection_is_private_works_in_any_directory_and_is_named_before_changes() {
+fn a_saved_connection_has_mode_600_and_write_commands_print_its_address() {
     let operator = SavedLogin::new();
     let addr = &operator.node.addr;
     assert_eq!(fs::metadata(operator.file()).unwrap().permissions().mode() & 0o777, 0o600);
@@ -106,7 +106,7 @@ fn the_saved_password_is_used_only_for_the_saved_addresses_and_user() {
 }
 
 #[test]
-fn the_file_may_come_from_windows_but_must_be_valid_and_protected() {
+fn the_connection_file_may_have_crlf_but_not_invalid_toml_or_open_permissions() {
     let operator = SavedLogin::new();
     let text = fs::read_to_string(operator.file()).unwrap().replace('\n', "\r\n");
     fs::write(operator.file(), format!("\u{feff}{text}")).unwrap();

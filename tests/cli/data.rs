@@ -22,7 +22,7 @@ fn a_json_document_is_written_from_a_file_and_printed_without_escapes() {
 }
 
 #[test]
-fn a_collection_is_printed_one_element_per_line_by_the_command_that_get_names() {
+fn get_on_a_hash_suggests_a_shell_command_that_prints_one_element_per_line() {
     let operator = SavedLogin::new();
     assert_eq!(operator.succeeds("shell --raw HSET cart apples 3").out, "1\n");
     operator.fails("get cart", "read it with `quorate shell HGETALL KEY");

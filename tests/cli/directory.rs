@@ -40,7 +40,7 @@ fn a_taken_port_leaves_the_directory_alone() {
 }
 
 #[test]
-fn a_foreign_directory_stays_as_it_is() {
+fn serve_refuses_a_directory_with_unrelated_files_and_leaves_it_unchanged() {
     let dir = TestDir::new();
     std::fs::write(dir.path().join("thesis.txt"), "years of work").unwrap();
     let before = content(dir.path());
@@ -50,7 +50,7 @@ fn a_foreign_directory_stays_as_it_is() {
 }
 
 #[test]
-fn a_file_is_no_directory() {
+fn serve_refuses_a_regular_file_as_its_data_directory() {
     let dir = TestDir::new();
     let file = dir.path().join("thesis.txt");
     std::fs::write(&file, "years of work").unwrap();
@@ -62,7 +62,7 @@ fn a_file_is_no_directory() {
 }
 
 #[test]
-fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
+fn a_missing_or_empty_identity_file_next_to_a_raft_log_is_reported_as_damage() {
     let dir = TestDir::new();
     let mut node = Node::start(dir.path(), &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
@@ -122,7 +122,7 @@ fn a_directory_in_use_is_refused_and_its_node_keeps_running() {
 }
 
 #[test]
-fn a_second_start_resumes() {
+fn a_restarted_node_keeps_its_data_and_ignores_the_join_flag() {
     let dir = TestDir::new();
     let data = dir.path().join("n1");
     let mut node = Node::start(&data, &["--bootstrap"]);

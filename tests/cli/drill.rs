@@ -67,7 +67,7 @@ impl Demo {
 }
 
 #[test]
-fn other_sites_can_neither_read_nor_act_and_a_paused_node_ends_with_the_demo() {
+fn the_demo_refuses_cross_origin_requests_and_leaves_no_paused_node_behind() {
     // The kernel resumes a stopped process whose parent dies, unless a subreaper such as this
     // process adopts it.
     #[cfg(target_os = "linux")]
@@ -100,7 +100,7 @@ fn other_sites_can_neither_read_nor_act_and_a_paused_node_ends_with_the_demo() {
 }
 
 #[test]
-fn the_writer_leaves_no_key_behind_and_nodes_are_added_up_to_a_limit() {
+fn the_demo_removes_its_test_key_and_adds_nodes_up_to_seven_voters() {
     let mut demo = Demo::start();
     let keys = |demo: &Demo| until("INFO", || ask(&demo.addr(0), "INFO keyspace"));
     assert!(!keys(&demo).contains("db"), "nothing is written before a page is open");
@@ -125,7 +125,7 @@ fn the_writer_leaves_no_key_behind_and_nodes_are_added_up_to_a_limit() {
 }
 
 #[test]
-fn a_node_that_is_started_by_hand_is_shown_and_ends_slow_motion() {
+fn the_demo_shows_a_manually_started_node_and_returns_to_normal_speed() {
     let demo = Demo::start();
     demo.act("speed/slow");
     demo.watch("slow motion", |state| state["is_slow"] == true);
@@ -154,7 +154,7 @@ fn a_node_that_is_started_by_hand_is_shown_and_ends_slow_motion() {
 }
 
 #[test]
-fn only_a_node_that_stops_alone_waits_for_the_others() {
+fn a_leader_hands_over_on_sigterm_but_not_when_the_whole_demo_stops() {
     let mut demo = Demo::start();
     let leader = |state: &Value| {
         let mut nodes = state["nodes"].as_array().unwrap().iter();

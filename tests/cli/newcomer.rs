@@ -64,7 +64,7 @@ fn the_home_directory_is_expanded_in_flags_and_in_the_configuration_file() {
 }
 
 #[test]
-fn data_stay_where_older_versions_have_put_them() {
+fn an_existing_data_dir_relative_to_the_working_directory_is_still_used() {
     let dir = TestDir::new();
     let config = dir.path().join("etc");
     std::fs::create_dir(&config).unwrap();
@@ -79,7 +79,7 @@ fn data_stay_where_older_versions_have_put_them() {
 }
 
 #[test]
-fn members_share_a_secret_though_an_editor_has_marked_one_of_the_files() {
+fn a_byte_order_mark_and_crlf_in_the_cluster_secret_file_are_ignored() {
     let dir = TestDir::new();
     let secret = "0123456789abcdef";
     for (name, text) in
@@ -113,7 +113,7 @@ fn an_unusable_join_address_is_reported_promptly() {
 }
 
 #[test]
-fn serve_names_the_equivalent_of_a_flag_of_hraftd_and_fails() {
+fn serve_rejects_an_hraftd_flag_and_suggests_the_equivalent_flag() {
     for (args, advice) in [
         (&["serve", "-haddr", ":11001"][..], "use --listen"),
         (&["serve", "--id", "n1", "-raddr=:12001"], "use --peer-listen"),

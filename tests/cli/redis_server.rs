@@ -124,7 +124,7 @@ fn the_file_and_the_arguments_configure_the_node() {
 }
 
 #[test]
-fn the_configuration_decides_the_shared_settings_before_the_first_command_of_every_start() {
+fn each_start_resets_eviction_and_notification_settings_to_the_configuration() {
     let service = Service::new();
     let cache = "--maxmemory-policy allkeys-lru --notify-keyspace-events Ex --save";
     for (args, expected) in [
@@ -170,7 +170,7 @@ fn a_first_start_never_mistakes_damaged_or_unusual_files_for_an_empty_database()
 }
 
 #[test]
-fn a_first_start_is_not_empty_because_appendonly_selects_the_wrong_file() {
+fn a_first_start_is_refused_if_the_appendonly_setting_would_skip_existing_data() {
     let refusal = |service: &Service, args| run_command(&mut service.command(args)).err;
     let (first, second) = (Service::new(), Service::new());
     first.write_increments(3);
@@ -230,7 +230,7 @@ fn a_first_start_that_is_killed_damages_nothing_and_never_serves_partial_data() 
 }
 
 #[test]
-fn data_above_the_memory_limit_stays_writable_with_the_advice_and_only_a_cache_loses_keys() {
+fn an_rdb_file_above_maxmemory_is_refused_with_advice_unless_it_was_a_full_cache() {
     let original = Service::new();
     let fill = "EVAL \"for i = 1, 3000 do redis.call('SET', i, string.rep('x', 1000)) end\" 0";
     assert_eq!(converse(&original.start("").addr, &[fill, "SAVE"], 2), ["$-1", "+OK"]);
@@ -267,7 +267,7 @@ fn data_above_the_memory_limit_stays_writable_with_the_advice_and_only_a_cache_l
 }
 
 #[test]
-fn a_check_of_the_files_needs_no_running_node_unless_an_address_is_specified() {
+fn import_check_needs_no_running_node_unless_an_address_is_specified() {
     if TcpStream::connect("127.0.0.1:7400").is_ok() {
         return eprintln!("skipped: a node is running at the default address");
     }
@@ -409,7 +409,7 @@ fn a_member_that_restarts_without_a_majority_saves_no_older_state() {
 }
 
 #[test]
-fn the_node_grows_into_three_without_an_export() {
+fn a_standalone_server_grows_into_a_three_node_cluster_and_keeps_its_data() {
     let services = [Service::new(), Service::new(), Service::new()];
     services[0].write_increments(3);
     assert_eq!(services[0].start("--appendonly yes").process.terminate(), Some(0));

@@ -28,7 +28,7 @@ fn a_waiting_node_ends_with_0_too() {
 }
 
 #[test]
-fn a_node_may_end_with_its_standard_input() {
+fn stop_on_eof_stops_a_node_when_its_standard_input_closes() {
     let dir = TestDir::new();
     let data = dir.path().join("n1");
     let mut command = quorate();

@@ -53,7 +53,7 @@ fn an_invalid_value_is_reported_with_its_flag() {
 }
 
 #[test]
-fn a_word_without_a_flag_is_named_as_the_usage_names_it() {
+fn an_invalid_positional_argument_is_reported_by_its_name_in_the_usage() {
     let ended = run(&["member", "add", "a b"]);
     assert!(ended.err.contains("HOST[:PORT] is \"a b\""), "{}", ended.err);
     let ended = run(&["completions", "tcsh"]);

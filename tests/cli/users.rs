@@ -48,7 +48,7 @@ fn administrators_cannot_lock_themselves_out() {
 }
 
 #[test]
-fn a_prefix_with_glob_characters_permits_indexes_and_ranges() {
+fn glob_characters_in_a_users_prefix_match_literally_for_indexes_and_ranges() {
     let operator = SavedLogin::new();
     let added = operator.succeeds("user add shop --preset application --prefix t[1]:");
     operator.write("shop", &added.out);
@@ -61,7 +61,7 @@ fn a_prefix_with_glob_characters_permits_indexes_and_ranges() {
 }
 
 #[test]
-fn a_dry_run_agrees_with_the_real_search_command_and_a_denial_is_logged() {
+fn acl_dryrun_agrees_with_real_search_commands_and_denials_appear_in_acl_log() {
     let operator = SavedLogin::new();
     for (name, preset) in [("shop", "application"), ("reports", "reader")] {
         let added = operator.succeeds(&format!("user add {name} --preset {preset} --prefix shop:"));

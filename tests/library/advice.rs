@@ -51,7 +51,7 @@ fn literals(path: &Path, found: &mut Vec<String>) {
 }
 
 #[test]
-fn no_message_of_a_node_advises_the_binary_after_translation() {
+fn no_error_message_tells_a_library_user_to_run_a_cli_command() {
     let mut messages = Vec::new();
     for name in CRATES {
         literals(&source(name).join("src"), &mut messages);
@@ -89,7 +89,7 @@ fn every_advised_method_exists() -> Outcome {
 }
 
 #[test]
-fn a_command_is_replaced_by_its_equivalent_or_removed_with_its_clause() {
+fn cli_commands_in_error_messages_are_replaced_by_library_methods_or_removed() {
     for (sent, expected) in [
         ("ä; run `quorate member remove n3`", "ä; use `Store::remove_member` for n3"),
         ("run: `quorate config set max-memory 5MiB`", "use `Builder::max_memory` with 5MiB"),
@@ -114,7 +114,7 @@ fn assert_advises(error: &impl std::error::Error, method: &str) {
 }
 
 #[test]
-fn refused_requests_and_starts_advise_methods() -> Outcome {
+fn errors_from_requests_and_node_starts_suggest_library_methods() -> Outcome {
     let (network, dir) = (Network::new(), tempfile::tempdir()?);
     let builder = |name: &str| Builder::new(name).in_memory().network(&network);
     run(async {
@@ -152,7 +152,7 @@ fn refused_requests_and_starts_advise_methods() -> Outcome {
 }
 
 #[test]
-fn a_server_and_a_recovery_do_not_advise_the_binary() -> Outcome {
+fn errors_from_an_embedded_server_and_from_recovery_suggest_no_cli_command() -> Outcome {
     let dir = tempfile::tempdir()?;
     Builder::new("n1").data_dir(dir.path()).start_blocking()?.shutdown()?;
     fs::write(dir.path().join("identity"), "damaged")?;
@@ -166,7 +166,7 @@ fn a_server_and_a_recovery_do_not_advise_the_binary() -> Outcome {
 }
 
 #[test]
-fn the_alarm_of_a_full_store_advises_the_builder() -> Outcome {
+fn the_memory_full_alarm_suggests_the_builders_max_memory_method() -> Outcome {
     run(async {
         let node = Builder::new("n1").in_memory().max_memory(4 << 20).start().await?;
         let store = node.store().timeout(Duration::from_mins(1));

@@ -7,7 +7,7 @@ use quorate::{Builder, Bytes, Error, ErrorKind, MemberPolicy, Put, Reply, Transa
 use crate::{Outcome, free_port};
 
 #[test]
-fn blocking_calls_do_the_same() -> Outcome {
+fn the_blocking_store_supports_the_key_and_membership_calls_of_the_async_store() -> Outcome {
     let node: quorate::blocking::Node = Builder::new("n1").in_memory().start_blocking()?;
     let store: quorate::blocking::Store = node.store();
     let revision = store.set("greeting", "hello")?;

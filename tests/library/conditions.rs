@@ -47,7 +47,7 @@ fn the_delayed_write_of_a_former_holder_has_no_effect() -> Outcome {
 }
 
 #[test]
-fn the_condition_belongs_to_one_acquisition_of_the_lock() -> Outcome {
+fn require_held_fails_once_its_lock_is_lost_even_if_the_lock_is_acquired_again() -> Outcome {
     run(async {
         let node = Builder::new("n1").in_memory().start().await?;
         let (store, keys) = (node.store(), node.versioned());
@@ -108,7 +108,7 @@ fn a_restarted_node_with_the_disk_engine_reaches_the_same_results() -> Outcome {
 }
 
 #[test]
-fn the_condition_is_refused_until_the_last_member_is_upgraded() -> Outcome {
+fn require_held_is_refused_until_all_members_support_its_cluster_format() -> Outcome {
     let network = Network::new();
     let builder = |name: &str| Builder::new(name).in_memory().network(&network);
     run(async {

@@ -54,7 +54,7 @@ IMPORT_POSITION = limit("import-position", "64 KiB", COMMANDS, "IMPORT_POSITION_
 SCRIPT = limit("script", "512 MiB", COMMANDS, "SCRIPT_EFFECTS_BYTES_MAX", command("The writes and the reply of one script"),
                row("total size of a script's writes, published messages and reply"))
 ENTRY = limit("entry", "48 MiB", [], "ENTRY_BYTES_MAX",
-              elsewhere=("crates/replica/src/commands/propose/trial/tests.rs::what_does_not_fit_into_an_entry_is_refused_and_changes_nothing",
+              elsewhere=("crates/replica/src/commands/propose/trial/tests.rs::a_script_whose_writes_exceed_an_entry_is_refused_and_changes_nothing",
                          "larger effects are staged, unless the host lacks memory"))
 SCRIPT_WRITES = limit("script-writes", "1,048,576", ONLY_RESP, "ENTRY_COMMANDS_MAX")
 NESTING = limit("nesting", "32", COMMANDS, "NESTING_MAX")
@@ -179,7 +179,7 @@ EVENT_READERS = limit("http-event-readers", "1024", ONLY_HTTP, "", http("readers
 HEAD_TIME = limit("http-head-time", "10", ONLY_HTTP, "", http("time to send the headers", "20"), row("HTTP", "20"))
 STALL_TIME = limit("http-stall-time", "75", ONLY_HTTP, "", http("a stalled request or response"))
 IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("idle time between requests"),
-                  elsewhere=("crates/http/src/tests/limits.rs::a_connection_outlives_what_clients_and_balancers_keep_but_not_for_ever",
+                  elsewhere=("crates/http/src/tests/limits.rs::an_idle_connection_stays_open_for_ten_minutes_and_is_closed_soon_after",
                              "it would wait for ten minutes"))
 
 # Clients that have not logged in
@@ -209,10 +209,10 @@ ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
 VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("cluster size"))
 MEMBERS = limit("members", "32", ONLY_HTTP, "MEMBERS_MAX", row("cluster size"))
 SHARDS = limit("shards", "128", ONLY_HTTP, "SHARDS_MAX", row("shards per cluster"),
-               elsewhere=("crates/shards/src/machine/placement/tests.rs::the_most_shards_fit_on_six_machines_and_no_split_makes_one_more",
+               elsewhere=("crates/shards/src/machine/placement/tests.rs::the_maximum_of_128_shards_fits_on_six_nodes_and_no_split_exceeds_it",
                           "it needs six machines"))
 MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", row("shards per node"),
-               elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused",
+               elsewhere=("tests/processes/shards/machines.rs::the_maximum_of_64_shards_uses_a_bounded_number_of_threads_and_65_is_rejected",
                         "it needs a cluster of its own"))
 NAMESPACE_PREFIXES = limit("namespace-prefixes", "256", ONLY_HTTP, "PREFIXES_MAX", row("prefixes of all namespaces, or of the cache list"))
 PREFIX_LENGTH = limit("prefix-length", "128", ONLY_HTTP, "PREFIX_BYTES_MAX", row("prefix of a namespace or a cache"))

@@ -145,7 +145,7 @@ fn fill(cluster: &Cluster, name: &str, count: usize) -> usize {
 }
 
 #[test]
-fn a_full_store_names_the_lowest_limit_and_an_evicting_cache_raises_no_alarm() {
+fn the_memory_full_alarm_names_the_lowest_limit_and_clears_when_keys_are_evictable() {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_with_flags(JoinMode::Bootstrap, &["--engine", "memory"]);
     cluster.add_with_flags(JoinMode::Join, &["--engine", "memory"]);

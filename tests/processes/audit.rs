@@ -69,7 +69,7 @@ const REQUESTS: [(&str, &str, &str); 9] = [
 ];
 
 #[test]
-fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
+fn each_audited_action_is_logged_and_no_log_contains_a_secret_or_a_value() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("audit.log");
     let flags = ["--audit-log", file.to_str().unwrap(), "--audit-writes", "--log-level", "trace"];
@@ -129,7 +129,7 @@ const FLUSHES: [(&[&str], &str, &str); 5] = [
 ];
 
 #[test]
-fn each_flush_names_its_sender_and_is_an_event_once_on_every_member() {
+fn each_flush_is_audited_with_its_user_and_listed_as_an_event_on_every_member() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("audit.log");
     let plain = cluster.add_with_flags(JoinMode::Bootstrap, ON_DISK);

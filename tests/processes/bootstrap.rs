@@ -141,7 +141,7 @@ fn a_surplus_bootstrap_node_is_reported_and_a_later_node_joins() {
 }
 
 #[test]
-fn nodes_with_different_expectations_wait_and_say_so() {
+fn nodes_that_disagree_on_bootstrap_expect_wait_and_log_the_mismatch() {
     let mut cluster = expecting(3);
     cluster.recipe_mut(2).flags[1] = "2".to_owned();
     for node in 0..3 {
@@ -164,7 +164,7 @@ fn with_hosts(hosts: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_name_stands_for_all_nodes_and_is_looked_up_again_when_one_has_moved() {
+fn peers_are_found_through_one_dns_name_and_resolved_again_after_a_node_moves() {
     if !tool::is_there(&["unshare", "--map-root-user", "--mount", "true"]) {
         return;
     }

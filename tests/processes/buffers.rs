@@ -175,7 +175,7 @@ fn peak_memory(cluster: &mut Cluster) -> usize {
 }
 
 #[test]
-fn concurrent_reads_of_a_large_value_all_succeed_within_the_headroom_of_the_chart() {
+fn concurrent_reads_of_a_large_value_fit_in_the_helm_charts_memory_headroom() {
     const VALUE_BYTES: usize = 25_000_000;
     // The chart's container has 1,024 MiB. A full memory engine uses 768 MiB of that, and a full
     // disk engine about twice its cache of 256 MiB.

@@ -73,7 +73,7 @@ fn shards_change_only_after_the_operator_has_agreed() {
 }
 
 #[test]
-fn removals_merges_and_recoveries_ask_first() {
+fn member_removal_import_merge_and_recover_ask_for_confirmation() {
     if !has_terminals() {
         return;
     }
@@ -108,7 +108,7 @@ fn removals_merges_and_recoveries_ask_first() {
 }
 
 #[test]
-fn the_first_split_names_keys_and_clients_even_after_all_nodes_have_restarted() {
+fn a_split_dry_run_reports_earlier_cross_slot_requests_even_after_a_full_restart() {
     let mut cluster = Cluster::of(3);
     let follower = cluster.followers()[0];
     // Read-only commands do not appear in the Raft log.

@@ -174,7 +174,7 @@ fn the_v1_curl_lines_work_on_any_node() {
 }
 
 #[test]
-fn all_dialects_see_the_same_keys_and_none_shows_a_binary_value_wrongly() {
+fn all_http_apis_share_keys_and_only_v1_returns_a_binary_value() {
     on_leader_and_follower(|cluster, node| {
         let curl = |arguments: &[&str]| curl(cluster, node, arguments);
         cluster.tell(node, &["SET", "shared", "value"]);
@@ -197,7 +197,7 @@ fn all_dialects_see_the_same_keys_and_none_shows_a_binary_value_wrongly() {
 /// Runs the page's commands for hraftd with their own ports and processes. Then kills the first
 /// node, which is the leader, and restarts it with the same line.
 #[test]
-fn the_start_lines_of_hraftd_work_as_printed() {
+fn the_documented_hraftd_commands_start_a_working_cluster() {
     let isolated = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"];
     let tools = [&["curl", "--version"][..], &["redis-cli", "--version"], &["ip", "-V"]];
     if !tools.into_iter().all(tool::is_there)

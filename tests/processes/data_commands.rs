@@ -20,7 +20,7 @@ fn fed(args: &[&str], input: &[u8]) -> Output {
 }
 
 #[test]
-fn a_key_is_set_read_and_deleted_through_the_first_node_that_serves() {
+fn set_get_and_del_work_when_the_first_address_is_down() {
     let mut cluster = Cluster::of(3);
     let dead = cluster.followers()[0];
     cluster.kill(&[dead]);
@@ -46,7 +46,7 @@ fn a_key_is_set_read_and_deleted_through_the_first_node_that_serves() {
 }
 
 #[test]
-fn the_largest_key_is_found_among_thousands_and_the_hottest_over_all_members() {
+fn the_keys_command_finds_the_largest_key_and_the_hottest_keys_across_all_members() {
     let cluster = Cluster::of(3);
     cluster.tell(0, &["EVAL", "for n = 1, 2500 do redis.call('SET', 'k' .. n, n) end", "0"]);
     cluster.tell(0, &["SETRANGE", "k77", "50000", "x"]);
@@ -86,7 +86,7 @@ fn the_shell_runs_the_lines_of_its_input_until_one_fails() {
 }
 
 #[test]
-fn at_a_terminal_the_shell_completes_and_remembers_all_but_passwords() {
+fn the_interactive_shell_completes_input_and_keeps_passwords_out_of_its_history() {
     if !tool::is_there(&["python3", "-c", "import pty"]) {
         return;
     }

@@ -34,7 +34,7 @@ fn wait_for_format(cluster: &Cluster, node: usize) {
 }
 
 #[test]
-fn replies_have_the_shape_of_their_protocol_on_both_engines_and_with_shards() {
+fn json_commands_reply_correctly_in_resp2_and_resp3_on_both_engines_and_with_shards() {
     for flags in ENGINES.into_iter().chain([SHARDS]) {
         let cluster = Cluster::with_stable_leader(3, flags);
         (0..2).for_each(|node| wait_for_format(&cluster, node));

@@ -98,7 +98,7 @@ fn transfer(cluster: &Cluster, to: usize) {
 }
 
 #[test]
-fn members_with_different_engines_have_one_state_and_send_it_to_each_other() {
+fn memory_and_disk_members_catch_up_from_each_others_snapshots() {
     let mut cluster = Cluster::empty(&["--snapshot-log-size", "16kb"]);
     cluster.add(JoinMode::Bootstrap);
     cluster.add_with_flags(JoinMode::Join, ON_DISK);
@@ -150,7 +150,7 @@ fn a_directory_made_with_the_other_engine_is_refused_and_left_alone() {
 
 /// Reads that need the storage device run on separate threads.
 #[test]
-fn a_read_that_waits_for_the_device_delays_no_other() {
+fn a_slow_disk_read_does_not_delay_reads_of_cached_keys() {
     const WAIT: Duration = Duration::from_millis(600);
     if !is_permitted() {
         return;
@@ -203,7 +203,7 @@ fn a_read_that_waits_for_the_device_delays_no_other() {
 }
 
 #[test]
-fn the_loop_reads_no_elements_of_very_large_collections_from_the_disk() {
+fn writes_to_large_collections_do_not_block_the_event_loop_on_disk_reads() {
     let mut cluster = Cluster::with_flags(1, ON_DISK);
     let fill = "for n = ARGV[1] + 1, ARGV[1] + 1000 do redis.call('ZADD', 'sorted', n, n) \
                 redis.call('SADD', 'set', n) redis.call('RPUSH', 'list', n) end return 1";
@@ -226,7 +226,7 @@ fn the_loop_reads_no_elements_of_very_large_collections_from_the_disk() {
 }
 
 #[test]
-fn the_loop_reads_no_versioned_keys_from_the_disk() {
+fn writes_to_versioned_keys_do_not_block_the_event_loop_on_disk_reads() {
     let mut cluster = Cluster::with_flags(1, ON_DISK);
     let revision = |cluster: &Cluster, line: &str| {
         let words: Vec<_> = line.split(' ').collect();

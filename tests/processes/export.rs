@@ -30,7 +30,7 @@ pub(crate) fn loaded(program: &str, cluster: &Cluster, name: &str) -> Redis {
 }
 
 #[test]
-fn every_server_loads_what_a_follower_exports() {
+fn every_redis_and_valkey_version_loads_an_export_from_a_follower() {
     let Some(old) = servers::old() else { return };
     for engine in ["memory", "disk"] {
         let cluster = filled(3, &["--engine", engine], &old);
@@ -48,7 +48,7 @@ fn every_server_loads_what_a_follower_exports() {
 }
 
 #[test]
-fn a_server_with_an_old_append_only_file_keeps_the_export_if_it_follows_the_guide() {
+fn redis_loads_the_export_instead_of_its_old_aof_after_the_documented_steps() {
     let cluster = Cluster::of(1);
     cluster.tell(0, &["SET", "orders", "2"]);
     for program in servers::all() {
@@ -78,7 +78,7 @@ fn a_server_with_an_old_append_only_file_keeps_the_export_if_it_follows_the_guid
 }
 
 #[test]
-fn fields_with_a_ttl_are_written_for_the_server_that_is_named() {
+fn hash_field_ttls_are_exported_for_redis_and_valkey_but_refused_for_redis_7() {
     let (Some(redis), Some(valkey)) = (servers::newest(), ReferenceKind::Valkey.program()) else {
         return;
     };
@@ -114,7 +114,7 @@ fn loads(program: &str, cluster: &Cluster, name: &str) -> bool {
 }
 
 #[test]
-fn an_export_names_the_servers_that_load_its_libraries_and_entries_and_no_others() {
+fn export_reports_exactly_which_redis_and_valkey_versions_can_load_the_file() {
     let (Some(old), Some(redis), Some(valkey)) =
         (servers::old(), servers::newest(), ReferenceKind::Valkey.program())
     else {
@@ -155,7 +155,7 @@ fn an_export_names_the_servers_that_load_its_libraries_and_entries_and_no_others
 }
 
 #[test]
-fn an_export_that_its_servers_would_refuse_names_the_library_or_the_key_and_leaves_no_file() {
+fn export_fails_and_names_the_library_or_key_that_the_target_could_not_load() {
     let cluster = Cluster::of(1);
     let path = file(&cluster, "refused.rdb");
     let refused =
@@ -204,7 +204,7 @@ fn without_a_majority_only_a_stale_export_is_made() {
 }
 
 #[test]
-fn a_stalled_export_ends_before_a_cache_would_refuse_writes_and_no_import_begins_there() {
+fn a_stalled_export_is_aborted_at_the_memory_limit_and_import_requires_noeviction() {
     let flags = ["--max-memory", "32mb", "--max-memory-policy", "allkeys-lru"];
     let cluster = Cluster::with_flags(1, &flags);
     let write = |n: u32| cluster.tell(0, &["SETRANGE", &n.to_string(), "200000", "x"]);
@@ -238,7 +238,7 @@ fn asked(addr: &str, lines: &[&str]) -> (TcpStream, String) {
 }
 
 #[test]
-fn a_replica_gets_no_file_and_readers_that_stall_are_limited() {
+fn sync_rejects_redis_replicas_and_sends_at_most_four_rdb_files_at_once() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let (_, reply) = asked(addr, &["REPLCONF capa eof capa psync2", "SYNC"]);

@@ -170,7 +170,7 @@ fn etcd_clients_keep_their_leases_while_the_disk_of_a_follower_stalls() {
 
 /// The follower may have missed the removal of the password, so it must not relay the renewal.
 #[test]
-fn a_follower_with_a_stalled_disk_promptly_rejects_the_renewal_of_a_new_login() {
+fn a_follower_with_a_stalled_disk_rejects_a_keepalive_whose_login_it_cannot_confirm() {
     if !is_permitted() {
         return;
     }

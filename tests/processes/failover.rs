@@ -82,7 +82,7 @@ fn in_cluster_mode_every_node_knows_the_keys_of_a_slot() {
 }
 
 #[test]
-fn a_client_with_one_address_reads_the_cause_before_its_connection_is_closed() {
+fn a_node_without_a_majority_replies_clusterdown_before_it_closes_a_connection() {
     let mut cluster = Cluster::of(3);
     let mut idle = connect(cluster.addr(0)).unwrap();
     command(&["SET", "k", "v"]).query::<()>(&mut idle).unwrap();

@@ -407,7 +407,7 @@ fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_recovers_after_del
 }
 
 #[test]
-fn one_shard_may_have_all_data_of_a_small_volume_and_all_recover_from_a_full_one() {
+fn one_shard_can_use_a_whole_small_volume_and_deletions_free_a_full_volume() {
     if can_mount() {
         ENGINES.iter().for_each(|flags| fills_and_recovers(1, &[*flags, SHARDS].concat()));
     }

@@ -55,7 +55,7 @@ fn libraries_outlast_a_crash_and_travel_in_snapshots_and_backups() {
 }
 
 #[test]
-fn a_function_that_never_ends_is_shown_where_it_runs_and_ended_from_anywhere() {
+fn function_stats_shows_an_endless_function_and_function_kill_works_from_any_node() {
     let cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     cluster.tell(leader, &["FUNCTION", "LOAD", LIBRARY]);

@@ -52,7 +52,7 @@ fn all_three_machines_are_replaced_one_by_one_under_writes() {
 }
 
 #[test]
-fn an_operator_sets_sees_changes_and_removes_the_policy() {
+fn the_member_policy_command_sets_shows_changes_and_removes_the_policy() {
     let mut cluster = in_zones(&[]);
     let addr = cluster.addr(1).to_owned();
     let member = |words: &[&'static str]| [&["member"], words, &["--addr", &addr]].concat();

@@ -40,7 +40,7 @@ fn revision(addr: &str, key: &str) -> Value {
 }
 
 #[test]
-fn a_follower_runs_commands_and_every_kind_of_reply_has_its_json() {
+fn a_follower_runs_commands_and_encodes_every_resp_reply_type_as_json() {
     let cluster = Cluster::with_flags(3, &["--cluster-mode"]);
     let addr = cluster.addr(cluster.followers()[0]);
     let binary = json!({"base64": "/wA="});
@@ -149,7 +149,7 @@ fn of_writers_that_watch_one_revision_only_one_succeeds() {
 }
 
 #[test]
-fn a_user_has_the_permissions_and_audit_records_of_a_redis_client() {
+fn commands_over_http_are_checked_against_the_acl_and_audited() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("audit.log");
     let flags = ["--audit-log", file.to_str().unwrap(), "--audit-writes"];
@@ -198,7 +198,7 @@ fn a_command_without_a_reply_has_an_unknown_outcome_and_info_needs_no_leader() {
 }
 
 #[test]
-fn the_password_file_is_enough_to_log_in_and_inspecting_the_node_is_not_a_read() {
+fn commands_accept_the_configured_password_and_info_does_not_count_as_a_read() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("password");
     std::fs::write(&file, "pw").unwrap();

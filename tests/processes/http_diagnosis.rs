@@ -136,7 +136,7 @@ fn the_log_is_readable_in_pages_and_shows_no_password() {
 }
 
 #[test]
-fn the_doctor_of_a_follower_says_what_the_command_says_and_needs_no_leader() {
+fn the_doctor_endpoint_matches_the_doctor_command_and_works_without_a_leader() {
     let mut cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let addr = cluster.addr(followers[0]).to_owned();
@@ -169,7 +169,7 @@ fn the_doctor_of_a_follower_says_what_the_command_says_and_needs_no_leader() {
 }
 
 #[test]
-fn both_doctors_have_the_same_findings_about_a_node_whose_queue_can_be_evicted() {
+fn the_doctor_endpoint_and_command_both_warn_that_a_queue_can_be_evicted() {
     let cluster = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "64mb"]);
     let addr = cluster.addr(0);
     cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);

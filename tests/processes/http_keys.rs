@@ -108,7 +108,7 @@ fn a_document_is_returned_as_json_and_other_types_are_still_refused() {
 }
 
 #[test]
-fn a_search_through_many_keys_takes_several_pages_and_a_prefix_only_one() {
+fn a_match_over_many_keys_takes_several_pages_but_listing_prefixes_takes_one() {
     for engine in ENGINES {
         let cluster = Cluster::with_flags(1, engine);
         let addr = cluster.addr(0);
@@ -128,7 +128,7 @@ fn a_search_through_many_keys_takes_several_pages_and_a_prefix_only_one() {
 }
 
 #[test]
-fn a_user_sees_only_readable_keys_and_details_only_with_the_commands_that_show_them() {
+fn a_user_sees_only_readable_keys_and_needs_command_permissions_for_their_metadata() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let ask = |path: &str| -> Response {

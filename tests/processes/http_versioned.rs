@@ -93,7 +93,7 @@ impl StreamingResponse {
 }
 
 #[test]
-fn keys_have_etags_and_history_and_the_pages_of_a_list_are_one_state() {
+fn keys_have_etags_and_history_and_a_list_can_be_paged_at_a_fixed_revision() {
     for engine in ENGINES {
         let cluster = Cluster::with_flags(3, engine);
         let addr = cluster.addr(cluster.followers()[0]);
@@ -140,7 +140,7 @@ fn keys_have_etags_and_history_and_the_pages_of_a_list_are_one_state() {
 }
 
 #[test]
-fn a_transaction_has_one_revision_and_takes_effect_once_under_its_key() {
+fn a_transaction_has_one_revision_and_applies_once_per_idempotency_key() {
     let cluster = Cluster::of(3);
     let txn = json!({
         "if": [{"key": "a", "version": 0}, {"prefix": "p/", "op": "<", "mod_revision": "9"}],
@@ -276,7 +276,7 @@ fn a_lock_passes_over_waiters_that_hung_up_or_lost_their_lease_also_after_a_kill
 }
 
 #[test]
-fn a_request_that_hangs_up_does_not_take_the_place_of_a_later_one_with_its_lease() {
+fn a_disconnected_lock_request_does_not_cancel_a_later_request_with_the_same_lease() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let (holder, waiter) = (lease(addr, 600), lease(addr, 600));
@@ -296,7 +296,7 @@ fn a_request_that_hangs_up_does_not_take_the_place_of_a_later_one_with_its_lease
 }
 
 #[test]
-fn a_user_needs_the_category_and_prefix_and_revoking_them_ends_its_watch() {
+fn requests_need_the_versioned_acl_category_and_revoking_it_ends_a_watch() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let as_ann = |line: &str, body| ask(addr, line, &[("Authorization", "Bearer pw")], body);

@@ -89,7 +89,7 @@ fn a_creation_and_a_deletion_sent_twice_get_the_first_answer_again() {
 }
 
 #[test]
-fn a_key_names_one_request_in_every_dialect_and_no_other() {
+fn every_http_api_replays_a_retry_and_rejects_the_same_key_with_another_body() {
     let cluster = Cluster::of(3);
     let follower = cluster.followers()[0];
     let writes = [

@@ -31,7 +31,7 @@ fn large_values_and_long_pipelines_pass_and_are_there_after_a_kill() {
 }
 
 #[test]
-fn a_client_that_has_closed_its_half_gets_all_replies_and_then_the_end() {
+fn a_half_closed_connection_receives_all_replies_before_eof() {
     let cluster = Cluster::with_flags(1, &THREADS);
     let value = "v".repeat(500_000);
     cluster.tell(0, &["SET", "k", &value]);
@@ -65,7 +65,7 @@ fn nothing_is_popped_for_a_blocked_client_that_has_hung_up() {
 }
 
 #[test]
-fn a_client_with_tls_passes_more_than_the_queues_hold() {
+fn a_tls_client_writes_and_reads_a_value_larger_than_the_io_queues() {
     if !tool::is_there(&["redis-cli", "--tls", "--version"]) {
         return;
     }

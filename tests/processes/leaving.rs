@@ -125,7 +125,7 @@ fn either_of_two_nodes_can_be_removed_and_the_other_continues_alone() {
 /// Raft resets its record of active peers once per election timeout. That reset must not make a
 /// member appear dead, or a membership change fail for lack of a quorum.
 #[test]
-fn members_that_answer_are_alive_at_every_moment() {
+fn the_leader_never_reports_a_responsive_member_as_dead() {
     let cluster = Cluster::of(3);
     let leader = cluster.leader();
     let names: Vec<_> = (0..3).map(|node| cluster.recipe(node).name.clone()).collect();

@@ -202,7 +202,7 @@ fn a_typical_workload_leaks_no_resources() {
 
 #[test]
 #[ignore = "as long as one likes: cargo xtask life --minutes 10"]
-fn as_long_as_it_is_told_to() {
+fn a_long_soak_with_a_typical_workload_leaks_no_resources() {
     let minutes: u64 = std::env::var(MINUTES).map_or(10, |text| text.parse().expect(MINUTES));
     assert!(can_mount(), "this machine permits no mounts");
     ENGINES.iter().for_each(|engine| live(engine, Duration::from_secs(minutes * 60 / 2)));

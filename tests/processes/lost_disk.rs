@@ -83,7 +83,7 @@ fn one_command_replaces_a_member_with_an_empty_node_of_the_same_name() {
 }
 
 #[test]
-fn a_node_that_has_only_waited_takes_another_name_and_the_address_of_the_lost_member() {
+fn an_empty_node_with_a_new_name_replaces_the_lost_member_at_the_same_address() {
     let mut cluster = bootstrapped(&["--engine", "disk"]);
     cluster.tell(0, &["SET", "k", "v"]);
     lose_disk(&mut cluster, 2);

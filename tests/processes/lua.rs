@@ -148,7 +148,7 @@ fn a_script_that_exceeds_a_lua_limit_changes_nothing() {
 }
 
 #[test]
-fn a_full_cache_evicts_for_a_script_that_writes_more_than_an_entry() {
+fn a_full_cache_evicts_keys_for_a_script_whose_writes_exceed_one_log_entry() {
     let cluster = Cluster::with_flags(1, &["--max-memory", "128mb"]);
     cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
     let script = "for i = 1, ARGV[2] do redis.call('set', ARGV[1] .. i, ('x'):rep(2^20)) end";
@@ -162,7 +162,7 @@ fn a_full_cache_evicts_for_a_script_that_writes_more_than_an_entry() {
 }
 
 #[test]
-fn a_full_store_commits_a_transaction_of_more_deletions_than_an_entry_takes() {
+fn a_full_store_commits_a_transaction_whose_deletions_exceed_one_log_entry() {
     let cluster = Cluster::of(3);
     let node = cluster.followers()[0];
     let fill = "for i = 1, 70000 do redis.call('set', i, ('x'):rep(300)) end";
@@ -180,7 +180,7 @@ fn a_full_store_commits_a_transaction_of_more_deletions_than_an_entry_takes() {
 
 /// A snapshot of the pieces would delay the reply, and Huey loses its jobs if the reply is late.
 #[test]
-fn a_staged_reply_reaches_a_follower_and_is_in_no_snapshot() {
+fn a_huge_script_reply_arrives_through_a_follower_and_stays_out_of_snapshots() {
     let cluster = Cluster::with_stable_leader(3, &["--snapshot-log-size", "32mb"]);
     let script = "local jobs = {} for i = 1, 60000 do jobs[i] = ('x'):rep(1200) .. i end \
                   redis.call('incr', 'runs') return jobs";

@@ -47,7 +47,7 @@ fn multi(lines: Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn requests_that_make_gigabytes_are_refused_and_the_node_starts_again() {
+fn requests_that_would_allocate_gigabytes_are_rejected_and_the_node_can_restart() {
     if !tool::is_there(&["prlimit", "--version"]) {
         return;
     }
@@ -73,7 +73,7 @@ fn requests_that_make_gigabytes_are_refused_and_the_node_starts_again() {
 }
 
 #[test]
-fn writes_that_would_bring_gigabytes_from_a_disk_are_divided_or_refused() {
+fn writes_that_read_gigabytes_from_disk_stay_within_the_memory_limit_or_fail() {
     if !tool::is_there(&["prlimit", "--version"]) {
         return;
     }
@@ -106,7 +106,7 @@ fn writes_that_would_bring_gigabytes_from_a_disk_are_divided_or_refused() {
 }
 
 #[test]
-fn entries_of_very_many_short_fields_are_delivered_in_parts_and_their_reads_refused() {
+fn on_huge_stream_entries_xrange_fails_with_oom_and_xreadgroup_delivers_a_subset() {
     const ENTRIES: usize = 150;
     if !tool::is_there(&["prlimit", "--version"]) {
         return;

@@ -58,7 +58,7 @@ impl Drop for NodeGuard<'_> {
 }
 
 #[test]
-fn the_commands_for_operators_work() {
+fn a_script_of_the_main_operating_procedures_succeeds() {
     if !tool::is_there(&["curl", "--version"]) {
         return;
     }

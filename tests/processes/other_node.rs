@@ -151,7 +151,7 @@ fn an_event_reader_that_switches_nodes_gets_all_retained_events_of_the_new_node(
 }
 
 #[test]
-fn in_cluster_mode_subscribers_count_once_for_every_kind_of_client() {
+fn in_cluster_mode_pubsub_counts_each_subscriber_once_for_every_client_library() {
     let cluster = Cluster::with_flags(3, &["--cluster-mode"]);
     let subscriptions: [&[&str]; 3] =
         [&["SUBSCRIBE", "c"], &["SSUBSCRIBE", "s"], &["PSUBSCRIBE", "p*"]];

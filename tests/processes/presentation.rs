@@ -110,7 +110,7 @@ fn a_cluster_keeps_its_stored_always_primary_unless_a_flag_disables_it() {
 }
 
 #[test]
-fn nodes_that_create_a_cluster_together_store_the_default_of_the_chart() {
+fn bootstrap_expect_stores_the_helm_charts_always_primary_default() {
     let mut cluster = Cluster::empty(&[]);
     let nodes = [(); 3].map(|()| cluster.plan(&["--bootstrap-expect", "3"]));
     let peers = format!("--peers={}", cluster.addrs().join(","));

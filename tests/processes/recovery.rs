@@ -178,7 +178,7 @@ fn the_others_come_back_empty(cluster: &mut Cluster, new: &str) {
 }
 
 #[test]
-fn a_recovery_that_was_interrupted_is_finished_and_nothing_starts_in_between() {
+fn a_node_refuses_to_start_until_an_interrupted_recovery_is_rerun() {
     for flags in ENGINES {
         an_interrupted_recovery_is_finished(flags);
     }

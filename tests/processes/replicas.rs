@@ -20,7 +20,7 @@ fn wait(connection: &mut redis::Connection, replicas: u64, limit: Duration) -> u
 }
 
 #[test]
-fn every_node_counts_all_members_that_have_a_write() {
+fn wait_on_any_node_counts_all_members_that_have_replicated_the_write() {
     let mut cluster = Cluster::of(3);
     let [_, gone] = cluster.followers()[..] else { panic!("two followers") };
     for node in cluster.running() {

@@ -124,7 +124,7 @@ pub(crate) fn restored(source: &[&str], flags: &[&str]) -> Cluster {
 }
 
 #[test]
-fn each_interval_has_one_backup_through_kills_and_the_newest_is_restored() {
+fn no_interval_gets_two_backups_across_a_leader_kill_and_restore_uses_the_newest() {
     for engine in ENGINES {
         let dir = tempfile::tempdir().unwrap();
         let place = dir.path().to_str().unwrap();
@@ -175,7 +175,7 @@ fn each_interval_has_one_backup_through_kills_and_the_newest_is_restored() {
 }
 
 #[test]
-fn after_a_flush_the_good_backup_is_shown_advised_and_kept() {
+fn restore_suggests_and_retention_keeps_the_last_backup_before_a_flushall() {
     let mut cluster = Cluster::of(1);
     let dir = cluster.dir().join("ann's backups");
     let place = format!("{}/", dir.display());
@@ -226,7 +226,7 @@ fn after_a_flush_the_good_backup_is_shown_advised_and_kept() {
 }
 
 #[test]
-fn a_directory_that_is_gone_shows_on_every_member_until_it_is_back() {
+fn members_report_failing_backups_while_the_backup_directory_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let (place, away) = (dir.path().join("new/backups"), dir.path().join("away"));
     let flags = ["--backup-to", place.to_str().unwrap(), "--backup-every", "1s"];

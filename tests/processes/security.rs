@@ -133,7 +133,7 @@ fn a_node_says_that_a_stored_password_overrides_its_unchanged_password_file() {
 }
 
 #[test]
-fn the_certificates_and_client_lines_of_the_page_work() {
+fn the_documented_openssl_and_curl_commands_work() {
     if ![["openssl", "version"], ["curl", "--version"]].iter().all(|tool| tool::is_there(tool)) {
         return;
     }

@@ -71,7 +71,7 @@ fn everywhere(addr: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn one_command_ends_oom_on_all_members_and_outlasts_their_restart() {
+fn config_set_max_memory_ends_oom_on_all_members_and_survives_a_restart() {
     let mut cluster = Cluster::with_flags(3, &["--engine", "memory", "--max-memory", "4mb"]);
     let addr = cluster.addr(cluster.followers()[0]).to_owned();
     let config = |words: &[&str]| quorate::run(&[&["config"], words, &["--addr", &addr]].concat());
@@ -130,7 +130,7 @@ fn one_command_ends_oom_on_all_members_and_outlasts_their_restart() {
 }
 
 #[test]
-fn sighup_applies_limits_and_backups_and_the_later_change_wins() {
+fn sighup_reloads_settings_and_a_later_file_edit_overrides_config_set() {
     let dir = tempfile::tempdir().unwrap();
     let (file, backups) = (dir.path().join("q.toml"), dir.path().join("backups"));
     let first = "max-memory = '64mb'\ntls-ca = 'ca.pem'\n";

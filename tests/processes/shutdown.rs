@@ -62,7 +62,7 @@ fn a_leader_that_shuts_down_hands_over_and_exits_with_0() {
 }
 
 #[test]
-fn a_shutdown_returns_an_element_that_its_client_has_not_finished_reading() {
+fn a_shutdown_puts_a_popped_element_back_if_its_reply_was_not_fully_sent() {
     let mut cluster = Cluster::of(1);
     // The element is larger than the socket buffers.
     cluster.tell(0, &["RPUSH", "jobs", &"x".repeat(24 << 20)]);

@@ -123,7 +123,7 @@ fn a_cluster_of_several_members_reports_another_cluster_and_keeps_serving() {
 }
 
 #[test]
-fn a_backup_that_is_restored_on_every_machine_grants_no_lock_and_restore_says_what_to_do() {
+fn nodes_restored_separately_from_one_backup_grant_no_locks_and_restore_warns() {
     let mut cluster = Cluster::empty(&[]);
     let source = Cluster::of(1);
     source.tell(0, &["SET", "k", "v"]);

@@ -221,7 +221,7 @@ fn clusters_of_an_older_version_open_whole_with_all_that_was_acknowledged() {
 }
 
 #[test]
-fn requests_that_an_older_version_has_answered_are_answered_alike() {
+fn requests_recorded_by_an_older_version_get_the_same_replies() {
     open_all("later-*");
     open_all("recovered");
 }

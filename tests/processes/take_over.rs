@@ -70,7 +70,7 @@ fn assert_the_old_region_ends(cluster: &mut Cluster, new: &str) {
 }
 
 #[test]
-fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_were_lost() {
+fn a_partitioned_old_region_stops_on_reconnect_and_its_lost_writes_are_recoverable() {
     let Some(mut wire) = VirtualNet::between(4, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = two_regions(wire, ENGINES[0]);
@@ -96,7 +96,7 @@ fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_wer
 }
 
 #[test]
-fn a_region_that_starts_again_stops_and_its_machines_join_the_new_cluster() {
+fn restarted_nodes_of_the_old_region_exit_and_can_join_the_new_cluster_once_wiped() {
     let Some(mut wire) = VirtualNet::between(4, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = two_regions(wire, ENGINES[1]);

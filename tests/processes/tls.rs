@@ -31,7 +31,7 @@ pub(crate) fn file(name: &str) -> String {
 }
 
 #[test]
-fn redis_cli_and_curl_and_our_own_commands_speak_tls_at_the_port_for_all() {
+fn redis_cli_curl_and_quorate_commands_use_tls_on_the_shared_port() {
     let wanted: [&[&str]; 2] = [&["redis-cli", "--tls", "--version"], &["curl", "--version"]];
     if !wanted.into_iter().all(tool::is_there) {
         return;

@@ -34,7 +34,7 @@ fn commands_use_a_serving_node_among_several_addresses() {
 }
 
 #[test]
-fn every_command_takes_the_port_for_http_clients_and_the_nodes_own_file() {
+fn commands_find_a_node_by_its_http_address_or_its_config_file() {
     for own in ["http-listen", "resp-listen"] {
         let mut cluster = Cluster::empty(&[]);
         let apart = free_addr();

@@ -162,19 +162,19 @@ fn short(nodes: usize, engine: Option<&str>) -> Plan {
 }
 
 #[test]
-fn three_nodes_keep_every_promise_through_a_storm_of_faults() {
+fn three_nodes_stay_consistent_under_random_faults() {
     episode(&short(3, None));
 }
 
 #[test]
-fn five_nodes_keep_every_promise_through_a_storm_of_faults() {
+fn five_nodes_stay_consistent_under_random_faults() {
     episode(&short(5, Some("mixed")));
 }
 
 /// The soak test that `cargo xtask torture` runs.
 #[test]
 #[ignore = "takes as long as it is told to: cargo xtask torture --minutes 10"]
-fn as_long_as_it_is_told_to() {
+fn clusters_stay_consistent_through_a_long_soak_of_random_faults() {
     let minutes = number(MINUTES).unwrap_or(0);
     let ends = Instant::now() + Duration::from_secs(60 * minutes);
     let first = seed::configured().unwrap_or_else(seed::fresh);

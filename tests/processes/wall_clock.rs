@@ -255,7 +255,7 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
 }
 
 #[test]
-fn a_deadline_keeps_its_key_immediately_after_all_clocks_are_set_back() {
+fn set_exat_uses_the_new_time_immediately_after_all_clocks_are_set_back() {
     let Some(library) = library() else { return };
     let world = SkewedCluster::of_three(&library);
     let mut client = connect(world.cluster.addr(world.cluster.leader())).unwrap();

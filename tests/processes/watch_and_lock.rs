@@ -84,7 +84,7 @@ fn watch_prints_every_change_once_when_its_node_is_killed() {
 }
 
 #[test]
-fn a_silent_watch_says_that_its_key_was_set_among_redis_keys() {
+fn watch_suggests_set_versioned_when_a_matching_redis_key_is_written() {
     let cluster = Cluster::of(1);
     let (addr, out) = (cluster.addr(0), cluster.dir().join("errors"));
     let mut command = quorate::command(&["watch", "config/", "--prefix", "--addr", addr]);

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_selects_any_step_and_refuses_an_unknown_name() {
+    fn the_only_flag_selects_any_step_and_rejects_an_unknown_name() {
         assert_eq!(selected(&["--only", "fmt"], &[]).unwrap(), ["fmt"]);
         assert_eq!(selected(&["--only", "slow"], &[]).unwrap(), [BUILD, "slow"]);
         assert!(selected(&["--only", "tidi"], &[]).unwrap_err().contains("the steps are fmt,"));

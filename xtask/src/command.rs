@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prints_as_it_is_typed() {
+    fn command_line_is_displayed_in_shell_syntax() {
         let line = CommandLine::new("cargo  doc --no-deps").variable("RUSTDOCFLAGS", "-D warnings");
         assert_eq!(line.to_string(), "RUSTDOCFLAGS='-D warnings' cargo doc --no-deps");
     }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn program_does_not_get_the_variables_of_our_package() {
+    fn child_process_does_not_inherit_cargo_package_variables() {
         assert!(env::var_os("CARGO_PKG_NAME").is_some());
         assert!(!CommandLine::new("printenv CARGO_PKG_NAME").succeeds_quietly());
         assert!(CommandLine::new("printenv PATH").succeeds_quietly());
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn watched_run_sees_each_line() {
+    fn run_watched_passes_each_output_line_to_the_callback() {
         let mut seen = Vec::new();
         let verdict =
             CommandLine::new("printf a\\nb").run_watched(|line| seen.push(line.to_owned()));

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_is_laid_out_as_if_fetched_and_can_be_laid_out_again() {
+    fn local_advisory_database_is_installed_as_a_git_checkout_and_can_be_reinstalled() {
         let root = std::env::temp_dir().join(format!("quorate-xtask-deny-{}", std::process::id()));
         let copy = root.join("copy");
         fs::create_dir_all(copy.join("crates/some")).unwrap();

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn five_percent_more_or_a_missing_count_fails() {
+    fn five_percent_more_instructions_or_a_missing_count_fails_the_check() {
         let counts = |text: &str| parse(text.lines()).unwrap();
         let verdict = |found| compare(&counts("SET 1000\nGET 200"), &counts(found)).1;
         assert_eq!(verdict("SET 1049\nGET 100"), Verdict::Passed);

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn library_with_another_hash_is_reported_and_a_dev_dependency_is_not() {
+    fn library_rebuilt_for_tests_is_reported_but_a_dev_dependency_is_not() {
         let artifact =
             |name: &str, file: &str| json!({"target": {"name": name}, "filenames": [file]});
         let of_run = [artifact("bytes", "bytes-1"), artifact("tokio", "tokio-1")];

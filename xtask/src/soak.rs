@@ -18,7 +18,7 @@ pub(crate) struct Soak {
 /// The soak test that injects many faults in quick succession.
 pub(crate) const TORTURE: Soak = Soak {
     name: "torture",
-    test: "torture::as_long_as_it_is_told_to",
+    test: "torture::clusters_stay_consistent_through_a_long_soak_of_random_faults",
     options: &[
         ("--minutes", "QUORATE_TORTURE_MINUTES"),
         ("--seed", "QUORATE_TEST_SEED"),
@@ -30,7 +30,7 @@ pub(crate) const TORTURE: Soak = Soak {
 /// The soak test that runs a typical application workload.
 pub(crate) const LIFE: Soak = Soak {
     name: "life",
-    test: "life::as_long_as_it_is_told_to",
+    test: "life::a_long_soak_with_a_typical_workload_leaks_no_resources",
     options: &[("--minutes", "QUORATE_LIFE_MINUTES")],
 };
 

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_its_documented_bit_and_a_unique_name() {
+    fn each_alarm_kind_has_its_documented_bit_and_a_unique_name() {
         for (bit, kind) in AlarmKind::ALL.into_iter().enumerate() {
             let mut kinds = AlarmKinds::default();
             kinds.add_if(kind, true);

@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_become_harmless_text() {
+    fn audit_text_escapes_control_characters_and_invalid_utf_8_and_is_truncated() {
         assert_eq!(printable(b"caf\xc3\xa9 \n\x1b\\\xff", 99), "caf\u{e9} \\x0a\\x1b\\x5c\\xff");
         assert_eq!(printable("\u{2028}".as_bytes(), 99), "\\xe2\\x80\\xa8");
         assert_eq!(printable(b"abcd", 3), "abc...");

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_found_whatever_groups_and_consumers_are_called() {
+    fn xread_and_xreadgroup_keys_are_found_even_if_names_equal_keywords() {
         for (line, expected, may_wait) in [
             ("XREADGROUP GROUP g c STREAMS a b > >", &[5, 6][..], false),
             ("XREADGROUP COUNT 1 GROUP g streams STREAMS a >", &[7], false),

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_summed_counter_is_added_once_to_the_field_that_it_reads() {
+    fn summing_two_statuses_adds_each_counter_exactly_once() {
         for counter in COUNTERS {
             let Some(field) = counter.sum else { continue };
             let mut member = Status::default();

@@ -104,7 +104,7 @@ mod tests {
 
     /// Stored values contain these texts, so they must never change.
     #[test]
-    fn the_digits_are_those_of_the_standard_library_in_either_notation() {
+    fn doubles_have_the_same_digits_as_in_rust_in_plain_and_scientific_notation() {
         let mantissas =
             ["1", "1.5", "2.98023223876953125", "1.234567", "1.2345678", "9.87654321012"];
         for (mantissa, exponent) in

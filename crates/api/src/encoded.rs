@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_of_any_length_has_all_its_digits() {
+    fn an_array_header_round_trips_for_counts_of_any_number_of_digits() {
         for count in (0..19).flat_map(|power| [10_usize.pow(power) - 1, 10_usize.pow(power)]) {
             let mut out = Vec::new();
             put_header(&mut out, b'*', count);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn other_verbatim_replies_are_not_taken_for_lists() {
+    fn expand_leaves_verbatim_replies_unchanged_unless_they_are_encoded_lists() {
         for format in [Reply::BIG_NUMBER, *b"*  "] {
             let reply = Reply::Verbatim(format, Bytes::from_static(&[0; 4]));
             assert_eq!(expand(reply.clone()), reply);

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_counts_all_calls_below_it() {
+    fn cumulative_buckets_count_all_samples_below_their_upper_bound() {
         let (one, two) = (Histogram::default(), Histogram::default());
         one.add(Duration::from_nanos(1023), 2);
         two.add(Duration::from_nanos(1024), 1);

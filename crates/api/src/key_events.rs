@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_are_read_and_written_as_redis_does() {
+    fn notify_keyspace_events_flags_are_parsed_and_formatted_as_in_redis() {
         let cases = [("", ""), ("KEA", "AKE"), ("Ex", "xE"), ("g$lshzxetdK", "AK"), ("xgE", "gxE")];
         for (letters, written) in cases {
             assert_eq!(KeyEvents::parse(letters.as_bytes()).unwrap().to_string(), written);

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_that_differ_from_the_policy_are_named() {
+    fn the_policy_check_reports_a_wrong_voter_count_and_voters_in_wrong_zones() {
         let policy = of("vote-in a,b, lead-in a").unwrap();
         assert_eq!(policy.unmet(&[("n1", "a"), ("n2", "b"), ("n3", "b")]), []);
         let found = policy.unmet(&[("n1", "b"), ("n2", "")]).into_iter().map(|(found, _)| found);

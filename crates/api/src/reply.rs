@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weighing_counts_values_at_any_depth_and_ends_early_in_a_long_list() {
+    fn the_size_estimate_of_a_reply_includes_nested_values_and_is_capped() {
         let pair = (Reply::Nil, Reply::Bulk(vec![0; 1000].into()));
         assert_eq!(Reply::Array(vec![Reply::Map(vec![pair])]).weight(), 1000 + 3 * 64);
         let list = |count| Reply::Array(vec![Reply::Array(vec![Reply::Nil; count])]).weight();

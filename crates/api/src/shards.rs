@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_takes_some_slots_of_its_parent_or_all_of_the_root() {
+    fn a_split_takes_some_slots_of_a_shard_or_all_slots_of_the_root_group() {
         let after = |map: &ShardMap, parent, child, ranges: &[(u16, u16)]| {
             let (parent, child, slots) = (ShardId(parent), ShardId(child), slots(ranges)?);
             map.after(&Split { number: 1, parent, child, slots, ..Split::default() })
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_named_in_few_words() {
+    fn lists_of_raft_groups_are_formatted_with_ranges_of_shard_numbers() {
         for (groups, name) in [
             (&[0][..], "the root"),
             (&[0, 2], "the root and shard 2"),

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_no_group_before_the_first_leader() {
+    fn the_topology_lists_no_raft_group_before_the_first_leader_is_known() {
         assert_eq!(Topology::of(&status(0, ["a:1", "b:1", "c:1"])).groups, []);
     }
 

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tap_limits_its_observers_and_is_inactive_after_the_last() {
+    fn the_traffic_tap_limits_its_observers_and_is_inactive_once_all_detach() {
         let tap = Tap::default();
         let attached = Vec::from_iter((0..9).filter(|id| tap.attach(*id, Counter(0))));
         assert_eq!(attached.len(), OBSERVERS_MAX);

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_become_a_layer() {
+    fn serve_flags_are_parsed_into_settings_and_repeated_join_flags_are_merged() {
         let args = ["quorate", "serve", "--bootstrap", "--join", "a:1,b:2", "--join=c:3"];
         let invocation = parsed(&args).unwrap();
         assert_eq!(invocation.table.name, "serve");

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn files_and_directories_are_offered_where_one_is_named() {
+    fn file_and_dir_flags_have_shell_completion_for_paths() {
         for flag in COMMANDS.iter().flat_map(|table| table.flags()) {
             let offer = match flag.value {
                 "FILE" => Completion::File,

@@ -550,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_hold_for_all_crates_or_for_some() {
+    fn log_levels_can_be_set_globally_or_per_crate_and_module() {
         for (text, shown) in [
             ("warn", "warn"),
             ("INFO", "info"),
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn values_reach_the_node() {
+    fn flag_values_are_parsed_into_the_server_and_node_configuration() {
         let flags = [
             ("read-mode", "LEASE"),
             ("max-memory", "5mb"),

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_has_cluster_time_and_index() {
+    fn a_backup_file_name_encodes_cluster_time_and_log_index() {
         let name = Name { at_ms: 951_782_399_000, index: 7, cluster: "0a1b".to_owned(), shards: 0 };
         assert_eq!(name.to_string(), "quorate-0a1b-20000228T235959Z-7.qbk");
         assert_eq!(Name::parse(&name.to_string()).as_ref(), Some(&name));

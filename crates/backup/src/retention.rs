@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_not_good_do_not_displace_the_newest_good_one() {
+    fn invalid_backups_do_not_displace_the_newest_valid_backup() {
         let names = [10, 20, 21, 22].map(|second| name("aa", second));
         let retention = limits(1, Some(1));
         assert_eq!(left(retention, 99, &names), names[1..]);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_ignores_other_clusters_and_later_attempts() {
+    fn retention_keeps_manual_backups_newer_partial_uploads_and_other_clusters_files() {
         let names = [
             name("aa", 10),
             name("aa", 15) + ".partial",

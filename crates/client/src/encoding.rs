@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn another_encoding_is_named() {
+    fn utf_16_and_invalid_utf_8_are_rejected_with_an_error_that_names_the_encoding() {
         for utf_16 in [b"\xff\xfei\0d\0", b"\xfe\xff\0i\0d", b"i\0d\0=\0", b"\0i\0d\0="] {
             assert!(text(utf_16).unwrap_err().contains("UTF-16"), "{}", utf_16.escape_ascii());
         }

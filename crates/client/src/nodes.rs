@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_majority_counts_only_if_none_has_one() {
+    fn the_client_uses_a_node_without_quorum_only_if_no_node_has_quorum() {
         assert_eq!(ask(&three(), "c", "ab").unwrap(), "c");
         assert_eq!(ask(&three(), "", "bc").unwrap(), "b");
     }

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_counted_one_by_one() {
+    fn a_progress_line_for_log_entries_shows_plain_counts() {
         let line = line("n4 has", Unit::Entries, 30, Some(40));
         assert_eq!(line, "[##################       ]  75 %  30 of 40 entries n4 has");
     }

@@ -178,7 +178,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_and_byte_strings_come_back(values: Vec<(u64, Vec<u8>)>) {
+        fn varints_and_byte_strings_round_trip(values: Vec<(u64, Vec<u8>)>) {
             let mut out = Vec::new();
             for (number, bytes) in &values {
                 put_varint(&mut out, *number);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_that_lies_is_refused_before_anything_is_allocated() {
+    fn a_count_larger_than_the_remaining_input_is_rejected() {
         let mut out = Vec::new();
         put_varint(&mut out, u64::MAX);
         assert_eq!(WireReader::new(out.into()).count(8), Err(DecodeError::Short));

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_followed_as_raft_follows_it() {
+    fn applying_a_membership_change_gives_the_same_configuration_as_raft_rs() {
         use MemberChange::{AddLearner, Promote, Remove};
         let mut configuration = MembershipConfig::of_one(NodeId(1));
         for steps in [

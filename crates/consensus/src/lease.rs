@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn it_runs_from_the_send_time_and_is_shorter_than_the_promise() {
+    fn a_lease_runs_from_the_send_time_and_ends_before_the_election_timeout() {
         let mut lease = lease();
         lease.acknowledged(Term(3), at(1000));
         assert!(lease.holds(Term(3), at(1089)));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_survive_a_change_of_term() {
+    fn a_lease_does_not_survive_a_change_of_term() {
         let mut lease = lease();
         lease.acknowledged(Term(3), at(1000));
         assert!(!lease.holds(Term(4), at(1001)));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn once_given_up_it_is_not_regained_in_that_term() {
+    fn a_relinquished_lease_is_not_regained_in_the_same_term() {
         let mut lease = lease();
         lease.acknowledged(Term(3), at(1000));
         lease.give_up(Term(3));

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_does_not_travel() {
+    fn proposal_messages_are_not_sent_to_peers() {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
         assert!(!travels(message.get_msg_type()));

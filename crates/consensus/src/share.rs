@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_add_up_to_the_limit_unless_that_leaves_less_than_a_mebibyte() {
+    fn a_limit_is_divided_evenly_among_replicas_with_a_minimum_of_one_mebibyte() {
         assert_eq!(ResourceShare::WHOLE.of(7), 7);
         assert_eq!(ResourceShare::with_shards(3).of(32 << 20), 8 << 20);
         assert_eq!(ResourceShare::with_shards(64).of(32 << 20), 1 << 20);

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn others_can_not_connect_to_port_0_nor_to_everywhere() {
+    fn port_0_and_wildcard_hosts_are_rejected_as_addresses_to_connect_to() {
         for text in ["h:0", "0.0.0.0:1", "[::]:1"] {
             assert!(Address::parse_reachable(text).is_err(), "{text}");
         }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_seen_in_every_dress() {
+    fn ipv4_ipv6_and_localhost_loopback_addresses_are_recognized() {
         for (text, loopback) in [
             ("127.0.0.1:1", true),
             ("127.9.9.9:1", true),

@@ -48,7 +48,7 @@ mod tests {
     use crate::member::NodeApiProxy;
 
     #[test]
-    fn config_set_changes_what_the_next_connection_gets() {
+    fn config_set_tcp_keepalive_changes_the_idle_time_and_rejects_invalid_values() {
         let keep_alive = TcpKeepAliveSetting::default();
         let settings = vec![keep_alive.setting()];
         let options = quorate_resp::Options { settings, ..quorate_resp::Options::default() };

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_never_waits_behind_thousands_of_clients() {
+    fn a_peer_connection_never_waits_behind_thousands_of_clients() {
         let (longest, _) = run(10_000, 3);
         assert!(longest <= 2 * FREE_TURNS, "{longest}");
     }

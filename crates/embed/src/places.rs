@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_free_again_when_its_connection_is_gone() {
+    fn dropping_a_connection_permit_makes_it_available_again() {
         let places = PermitPool::new(2);
         let first = places.take().unwrap();
         let _second = places.take().unwrap();
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_keeps_files_for_itself_however_few_there_are() {
+    fn the_connection_limit_leaves_file_descriptors_for_the_node_itself() {
         assert_eq!(possible(256, 0), 160);
         assert_eq!(possible(1024, 0), 896);
         assert_eq!(possible(20_000, 1_088), 18_656);

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_means_itself() {
+    fn glob_characters_in_a_prefix_are_escaped() {
         assert_eq!(beginning(b""), b"*");
         assert_eq!(beginning(b"a*[b]\\"), br"a\*\[b\]\\*");
     }

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_named_daily_in_its_last_two_weeks_and_at_once_when_it_expires() {
+    fn certificate_warnings_are_logged_daily_for_two_weeks_and_again_on_expiry() {
         const HOUR_S: u64 = 60 * 60;
         let expires_s = i64::try_from((20 * 24 + 5) * HOUR_S).unwrap();
         let all = [Certificate { file: "a.pem".to_owned(), expires_s, names: Vec::new() }];

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_visit_goes_around_gaps() {
+    fn a_scan_skips_known_tombstone_ranges_in_both_directions() {
         let gaps = gaps(&[("c", "f", 100), ("m", "p", 100)]);
         let cases: [(&str, &str, &[&str]); 9] = [
             ("", "", &["..c", "f..m", "p.."]),
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_that_is_cut_again_and_again_does_not_become_many() {
+    fn repeated_puts_into_a_tombstone_range_keep_the_number_of_ranges_bounded() {
         let mut gaps = gaps(&[("0", "9", 1_000_000)]);
         for n in 0..5_000_u64 {
             gaps.put(format!("{}", 1000 + n * 7919 % 5000).as_bytes());
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_that_a_view_has_found_counts_unless_something_was_put_there_since() {
+    fn a_tombstone_range_found_by_a_view_is_cached_unless_a_later_put_falls_in_it() {
         let mut gaps = GapCache::default();
         gaps.put(b"d");
         let view = gaps.known();

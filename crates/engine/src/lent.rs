@@ -119,7 +119,7 @@ mod tests {
     use crate::{MemoryEngine, ScratchEngine};
 
     #[test]
-    fn an_engine_comes_back_from_a_trial_as_it_was() {
+    fn a_borrowed_engine_is_unchanged_after_a_dry_run_that_writes() {
         let mut engine = MemoryEngine::new();
         engine.put(b"a", Bytes::from_static(b"old")).unwrap();
         engine.write(3).unwrap();

@@ -383,7 +383,7 @@ mod tests {
     use crate::MemoryEngine;
 
     #[test]
-    fn diverted_records_are_handed_out_and_never_reported_as_absent() {
+    fn writes_to_a_redirected_range_reach_the_callback_and_reads_are_deferred() {
         let mut trial = ScratchEngine::new(MemoryEngine::new().view(), &Arc::default());
         let (tell, told) = std::sync::mpsc::channel();
         let take: RedirectFn = Box::new(move |key, value| {
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trial_that_empties_a_queue_passes_each_deleted_record_a_few_times_only() {
+    fn emptying_a_queue_from_both_ends_rescans_tombstones_a_bounded_number_of_times() {
         const RECORDS: u32 = 4_000;
         let mut engine = MemoryEngine::new();
         (0..RECORDS).for_each(|nth| engine.put_copy(&nth.to_be_bytes(), b"").unwrap());
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trial_sees_its_writes_over_the_view_and_leaves_no_trace() {
+    fn a_scratch_engine_reads_its_own_writes_and_leaves_the_base_engine_unchanged() {
         let mut engine = MemoryEngine::new();
         for key in [b"b", b"d", b"f"] {
             engine.put(key, Bytes::from_static(b"old")).unwrap();

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_directory_is_there_and_empty() {
+    fn a_directory_created_in_the_overlay_starts_empty_and_never_reaches_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         let above = Overlay::new(real::env().disk);
         let inner = dir.path().join("inner");

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_enough_to_refuse_a_message() {
+    fn an_oversized_or_compressed_message_is_rejected_by_its_frame_header() {
         let code = |prefix: &'static [u8]| {
             let mut deframer = Deframer::default();
             deframer.push(prefix.into());

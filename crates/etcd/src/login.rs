@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_secret_nobody_else_can_make_a_token_for_the_only_member() {
+    fn a_single_node_cluster_without_a_secret_rejects_tokens_from_other_nodes() {
         let (member, other, users) = (logins(&[]), logins(&[]), Users::default());
         for is_alone in [true, false] {
             member.is_alone.set(is_alone);

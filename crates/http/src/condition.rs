@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_names_one_condition() {
+    fn a_write_accepts_one_if_match_value_and_rejects_unsupported_conditions() {
         for (value, expected) in [
             ("*", Condition::Exists),
             ("\"12\"", Condition::Revision(12)),

@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_that_is_ahead_skips_replayed_commands_and_the_root_block_is_last() {
+    fn each_shard_skips_commands_it_has_applied_and_the_root_group_block_comes_last() {
         // b is in shard 1, and a in shard 2.
         let blocks = made_for(Routes::of_info("0-8191 8192-16383", "").unwrap(), |blocks| {
             blocks.replayed = [(1, 2), (3, 3)].into();
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_that_is_ahead_gets_every_key_that_is_copied_after_the_replay_has_stopped() {
+    fn keys_recopied_after_replay_stops_are_sent_even_to_a_shard_that_is_ahead() {
         let blocks = made_for(Routes::of_info("0-16383", "").unwrap(), |blocks| {
             blocks.replayed = [(1, 9)].into();
             blocks.reach(Position::Changes { offset: 1, db: 0 });

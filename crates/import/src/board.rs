@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_has_a_bar_while_keys_are_copied_and_the_lag_after_that() {
+    fn the_progress_line_shows_a_percentage_while_copying_and_only_the_lag_afterwards() {
         let (import_state, shard) =
             (ImportState::new(std::sync::mpsc::channel().0), SourceShard::new(""));
         *locked(&import_state.followed) = (vec![Arc::clone(&shard)], "bytes");

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_root_record_takes_the_stage_but_not_the_progress_of_a_shard_that_is_ahead() {
+    fn the_root_checkpoint_adopts_a_shards_import_phase_but_not_its_position() {
         let routes = Routes::of_info("0-16383", "").unwrap();
         let (commands, snapshot) = (Position::Commands { offset: 9, db: 1 }, |items| {
             Position::Snapshot { base: 9, items }

@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_is_flushed_or_gets_slots_is_not_followed() {
+    fn flushall_and_slot_migration_commands_from_a_source_shard_are_rejected() {
         for line in ["FLUSHALL", "RESTORE-ASKING k 0 x", "CLUSTER SYNCSLOTS CONF", "TRIMSLOTS"] {
             assert!(
                 meant(line, SourceKind::Shard { is_first: true }).contains("can't be followed")

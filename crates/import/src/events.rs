@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_of_channels_name_the_key() {
+    fn the_key_is_parsed_from_both_keyspace_and_keyevent_notifications() {
         assert_eq!(named(b"__keyspace@12__:a__:b", b"set"), Some((12, &b"a__:b"[..])));
         assert_eq!(named(b"__keyevent@0__:del", b"k"), Some((0, &b"k"[..])));
         assert_eq!(named(b"__keyevent@0__:keymiss", b"k"), None);

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_base_comes_first_and_history_is_left_out() {
+    fn an_aof_manifest_yields_the_base_file_first_and_skips_history_files() {
         let text = "\u{feff}# copied on Monday\r\nfile a.1.incr.aof seq 1 type h\r\n\r\n\
             file a.2.incr.aof seq 2 type i startoffset 7 endoffset 9\r\n\
             type b\tseq 2  file \"gr\\xc3\\xbcn 2.base.rdb\" \r\nfile a.3.incr.aof seq 3 type i";

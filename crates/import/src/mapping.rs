@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_import_may_write_to_a_cache_unless_its_flags_exclude_the_prefix() {
+    fn import_flags_determine_whether_keys_can_be_written_under_a_cache_prefix() {
         let cache = Prefix::new(0, "cache:").unwrap();
         let list = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
         // The destination of database 0, --add-prefix, --match and --skip.

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sparse_sketch_has_the_registers_of_its_dense_form_and_other_strings_have_none() {
+    fn sparse_and_dense_hyperloglogs_decode_to_the_same_registers() {
         let sparse = [&b"HYLL\x01\0\0\0count..."[..], &[0x00, 0x89, 0x7f, 0xfc]].concat();
         let mut dense = [&b"HYLL\0\0\0\0another."[..], &[0xc0, 0x30]].concat();
         dense.resize(HEAD_BYTES + DENSE_BYTES, 0);

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_evicts_a_key_whose_value_depends_on_an_omitted_key() {
+    fn a_sampled_import_deletes_a_key_whose_value_depends_on_an_omitted_key() {
         let selection = KeyFilter::sample(50);
         let [kept, omitted] = [false, true].map(|is_omitted| {
             let mut names = (0..100).map(|number| format!("k{number}"));
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_names_the_databases_of_the_cluster_and_no_others() {
+    fn database_numbers_are_mapped_and_unmapped_databases_are_never_written() {
         let mapping = Mapping { databases: [(0, 3), (20, 0)].into(), ..Mapping::default() };
         let cases = [
             (0, "INCR n", "Same"),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_of_a_command_gets_the_prefix_and_no_other_word() {
+    fn the_prefix_is_added_to_every_key_argument_and_to_no_other_argument() {
         let mapping = Mapping { prefix: "p:".to_owned(), ..Mapping::default() };
         let cases = [
             (0, "MSET a b tmp c d tmp", "MSET p:a b p:d tmp"),
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_needs_a_key_which_does_not_match_is_refused() {
+    fn a_write_that_depends_on_a_key_outside_the_match_patterns_is_refused() {
         let mapping = Mapping { matches: vec!["a*".to_owned()], ..Mapping::default() };
         let cases = [
             (0, "SUNIONSTORE b a", "Nothing"),

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_set_contains_each_copied_key_that_a_command_may_have_written() {
+    fn each_copied_key_that_a_command_may_have_written_is_marked_as_unverified() {
         let unverified = UnverifiedKeys::default();
         note(&unverified, "SET before 1");
         assert_eq!(unverified.take(), None);

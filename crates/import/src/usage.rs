@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_rewrites_that_no_sentinel_has_sent_are_listed() {
+    fn config_rewrite_is_listed_as_unsupported_only_for_calls_not_made_by_sentinel() {
         for (rewrites, expected) in [(2, None), (3, Some("CONFIG REWRITE (1 call)"))] {
             let mut usage = usage(&[&[("slaveof", 2), ("config|rewrite", rewrites)]]);
             usage.remove_sentinels();

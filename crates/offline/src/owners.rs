@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_any_age_are_reduced_to_the_keys_of_the_latest_map() {
+    fn subtracting_newer_shards_from_a_stale_ownership_record_gives_its_current_keys() {
         let maps = history();
         let latest = maps[3].owners();
         for stored in maps.iter().flat_map(ShardMap::owners) {
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parent_covers_its_later_record_but_not_its_earlier_record() {
+    fn the_key_ownership_of_a_parent_shard_strictly_shrinks_with_each_split() {
         for (maps, parent) in history().windows(2).zip([1, 2, 2].map(ShardId)) {
             let [before, after] = [&maps[0], &maps[1]].map(|map| map.owner(parent).unwrap());
             assert!(covers(before, after) && !covers(after, before), "{after:?}");

@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_pairs_is_no_map_in_resp3_and_a_map_stays_one() {
+    fn resp3_uses_maps_for_hgetall_and_xread_but_arrays_for_hrandfield_and_xrange() {
         let map = || Reply::Map(vec![(Reply::Int(1), Reply::Int(2))]);
         assert_eq!(of(Id::Hgetall).resp3(map()), map());
         let pair = Reply::Array(vec![Reply::Int(1), Reply::Int(2)]);

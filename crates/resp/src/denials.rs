@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_rows_are_kept_and_no_long_names() {
+    fn the_acl_log_keeps_only_the_latest_entries_and_truncates_long_names() {
         let denials = AclLog::default();
         for n in 0..ROWS_MAX + 3 {
             let client = "\u{e9}".repeat(CLIENT_BYTES_MAX);

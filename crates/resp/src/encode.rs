@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reply_has_its_form_in_both_versions() {
+    fn every_reply_type_has_the_expected_encoding_in_resp2_and_resp3() {
         let one = || vec![Reply::Int(1)];
         let cases: [(Reply, &str, &str); 18] = [
             (Reply::Ok, r"+OK\r\n", r"+OK\r\n"),

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scripts_own_error_begins_with_its_own_word() {
+    fn a_custom_script_error_is_sent_with_its_own_error_code() {
         let mut out = Vec::new();
         put_reply(&mut out, &ReplyError::own("LIMIT too many"));
         assert_eq!(out, b"-LIMIT too many\r\n");

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn single_quotes_know_only_their_own_escape() {
+    fn inside_single_quotes_a_backslash_escapes_only_a_single_quote() {
         assert_eq!(words(br"'a\'b\n' ''"), Ok(vec![br"a'b\n".to_vec(), b"".into()]));
     }
 

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn piece_by_piece_a_reply_has_the_same_bytes() {
+    fn encoding_a_reply_in_chunks_gives_the_same_bytes_as_encoding_it_at_once() {
         let long = || Reply::Bulk(vec![b'v'; 3 * STRING_BYTES_MAX].into());
         let pair = |n: i64| (Reply::bulk(n.to_string().as_bytes()), Reply::Double(0.5));
         let map = Reply::Map((0..40).map(pair).chain([(Reply::Nil, long())]).collect());

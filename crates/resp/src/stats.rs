@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_counted_by_their_first_word_and_made_up_words_have_a_limit() {
+    fn errors_are_counted_by_code_and_the_number_of_custom_codes_is_limited() {
         let counters = Counters::default();
         let count = |text: &str| counters.count_reply(&ReplyError::from_spelled(text.to_owned()));
         ["NOGROUP No such key", "NOGROUP again", "OOM full", "word", "a:b c"]

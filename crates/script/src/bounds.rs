@@ -52,7 +52,7 @@ mod tests {
     use crate::bytecode::examine;
 
     #[test]
-    fn no_constant_is_longer_than_its_bound_and_many_short_lines_have_a_low_one() {
+    fn the_bound_on_constant_length_is_never_too_low_and_is_small_for_short_lines() {
         let lines = "x\n".repeat(500);
         let texts = [
             format!("return '{}'", "x".repeat(1000)),

@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_is_read_with_or_without_quotes_and_the_end_of_the_line_is_kept() {
+    fn a_library_shebang_gives_the_name_with_or_without_quotes_and_keeps_the_newline() {
         for line in ["#!lua name=a_1", "#!LUA  NAME=\"a_1\"\r", "#!lua\t'name=a_1' "] {
             let code = format!("{line}\nreturn");
             assert_eq!(split(code.as_bytes()), Ok(("a_1".into(), &b"\nreturn"[..])), "{line}");

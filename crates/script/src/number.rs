@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_found_at_the_beginning() {
+    fn a_leading_number_is_parsed_and_trailing_text_is_ignored() {
         for (text, number, length) in [
             ("12,", 12.0, 2),
             ("-1.5e3x", -1500.0, 6),

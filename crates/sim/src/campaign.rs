@@ -450,7 +450,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_than_a_few_undecided_groups_fail_a_campaign() {
+    fn a_campaign_fails_if_the_linearizability_search_gives_up_too_often() {
         let decided =
             |seeds, undecided| Summary { seeds, undecided, ..Summary::default() }.is_decided();
         assert!(decided(1, 0) && decided(100, 1) && decided(500, 5));

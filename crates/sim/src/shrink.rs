@@ -241,7 +241,7 @@ mod tests {
     use crate::fault::{Fault, FaultKind};
 
     #[test]
-    fn cut_round_trips_through_its_text_format() {
+    fn a_reduced_case_round_trips_through_its_text_format() {
         for cut in [
             ReducedCase { faults: vec![1, 7], nodes: 3, sessions: 2, ..ReducedCase::default() },
             ReducedCase { faults: vec![], nodes: 1, sessions: 1, ..ReducedCase::default() },
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn fewer_sessions_leave_the_spares_and_their_faults() {
+    fn removing_client_sessions_keeps_the_spare_nodes_and_their_faults() {
         let setup =
             RunSettings { spares: 2, sessions: 5, ..RunSettings::new(crate::member::boot()) };
         let at = SimTime::from_ms;

@@ -40,7 +40,7 @@ fn voters(count: u64) -> MembershipConfig {
 /// Seed 1253 of the first campaign: because of the flipped bit, the node thought that a newer
 /// version had written the file, and never started.
 #[test]
-fn flipped_bit_in_the_format_of_a_snapshot_is_damage() {
+fn a_flipped_bit_in_a_snapshots_format_version_is_reported_as_corruption() {
     let ending = lived(|env| {
         Box::pin(async move {
             let dir = Path::new("/snapshots");

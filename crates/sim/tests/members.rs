@@ -29,7 +29,7 @@ fn three_real_nodes_pass_all_checks() {
 }
 
 #[test]
-fn three_machines_and_one_shard_grow_to_nine_and_twelve_under_faults() {
+fn a_cluster_grows_to_nine_nodes_and_twelve_shards_under_faults() {
     let campaign = Campaign { profile: Some("nine".to_owned()), ..Campaign::default() };
     let (outcome, _) = campaign.run(0, TraceMode::Digest).expect("a profile");
     assert_eq!(outcome.violations, [], "{}", campaign.command(0));

@@ -278,7 +278,7 @@ fn pass_without_a_bug(seeds: u64) {
 }
 
 #[test]
-fn planted_bugs_that_many_seeds_find_are_found() {
+fn the_simulator_finds_every_planted_bug_that_is_not_rare() {
     find(PlantedBug::ALL.iter().copied().filter(|bug| !RARE.contains(bug)), false);
 }
 
@@ -295,7 +295,7 @@ fn an_inconsistent_list_and_a_lease_that_ends_early_are_found() {
 }
 
 #[test]
-fn a_message_that_comes_before_its_write_is_found() {
+fn the_pubsub_checker_finds_a_router_that_reorders_replies_from_shards() {
     let place = BugSearch::new("groups", 40, &["messages"]);
     let mut found = None;
     search(Some(PlantedBug::AnswersOvertake), place, false, |outcome, _| {
@@ -351,7 +351,7 @@ fn without_a_bug_many_seeds_of_every_profile_pass() {
 /// A negative control: stopped clocks invalidate leases, and the simulator must detect that.
 #[test]
 #[ignore = "minutes: cargo xtask planted"]
-fn clocks_beyond_the_bound_of_leases_are_found() {
+fn the_simulator_finds_violations_if_clock_drift_exceeds_the_lease_bound() {
     let place = BugSearch::new(CONTROL, 200, CLIENTS);
     let mut found = BTreeMap::new();
     search(None, place, false, |outcome, violation| {

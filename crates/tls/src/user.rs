@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn each_field_has_its_own_names() {
+    fn user_names_are_read_from_a_certificates_common_name_dns_or_uri_field() {
         let pem = include_bytes!("../tests/data/named.pem");
         let certificate = CertificateDer::from_pem_slice(pem).unwrap();
         assert_eq!(UserField::CommonName.names(&certificate), ["shop"]);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_whole_common_name_counts() {
+    fn a_common_name_is_never_truncated_and_is_ignored_if_repeated_or_in_utf16() {
         assert_eq!(common_name(&subject()), Some("ann"));
         assert_eq!(common_name(&[subject(), attribute(COMMON_NAME, 0x0c, "bob")].concat()), None);
         assert_eq!(common_name(&attribute(COMMON_NAME, 0x0c, "ann\0x")), Some("ann\0x"));

@@ -14,7 +14,7 @@ fn on<'a>(cluster: &'a Cluster, line: &'a str) -> Vec<&'a str> {
 }
 
 #[test]
-fn a_key_has_its_history_also_when_it_is_deleted_or_compacted() {
+fn get_history_lists_puts_and_deletes_back_to_the_compacted_revision() {
     let cluster = Cluster::of(1);
     let said = |line| done(&on(&cluster, line));
     for line in ["set c/a 1", "set c/b 2", "set c/a 3", "del c/a", "set c/a 4"] {

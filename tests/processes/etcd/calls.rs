@@ -88,7 +88,7 @@ fn one_stream_renews_many_leases_in_their_order() {
 }
 
 #[test]
-fn members_and_status_name_the_cluster_and_other_calls_name_our_commands() {
+fn member_list_and_status_agree_and_unimplemented_calls_suggest_quorate_commands() {
     let cluster = Cluster::of(3);
     run(async {
         let client = connect(cluster.addr(1)).await;
@@ -117,7 +117,7 @@ fn members_and_status_name_the_cluster_and_other_calls_name_our_commands() {
 }
 
 #[test]
-fn a_separate_port_for_http_takes_grpc_and_is_in_the_member_list() {
+fn the_http_listen_port_serves_grpc_and_is_the_client_url_in_the_member_list() {
     let mut cluster = Cluster::empty(&[]);
     let http = free_addr();
     cluster.add_with_flags(JoinMode::Bootstrap, &["--http-listen", &http]);

@@ -26,7 +26,7 @@ fn framed(message: &[u8]) -> Bytes {
 }
 
 #[test]
-fn the_largest_value_passes_and_a_larger_message_is_refused_by_its_first_bytes() {
+fn the_largest_value_is_stored_and_an_oversized_length_prefix_is_rejected() {
     let cluster = Cluster::of(1);
     run(async {
         let client = connect(cluster.addr(0)).await;
@@ -80,7 +80,7 @@ fn transactions_that_are_too_deep_or_too_wide_are_refused() {
 }
 
 #[test]
-fn members_with_the_default_limit_apply_a_long_transaction_that_another_member_has_accepted() {
+fn raising_max_txn_ops_on_one_member_lets_it_commit_a_txn_that_all_members_apply() {
     let mut cluster = Cluster::of(3);
     let (leader, raised) = (cluster.leader(), cluster.followers()[0]);
     cluster.recipe_mut(raised).set(&["--max-txn-ops", "3000"]);
@@ -126,7 +126,7 @@ fn a_flood_of_streams_is_refused_at_once_and_costs_other_connections_nothing() {
 }
 
 #[test]
-fn a_node_with_too_many_connections_answers_no_handshake_so_that_clients_use_the_others() {
+fn a_node_at_its_connection_limit_is_unavailable_only_to_new_clients() {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_as(JoinMode::Bootstrap, |recipe| {
         recipe.wrapper =
@@ -149,7 +149,7 @@ fn a_node_with_too_many_connections_answers_no_handshake_so_that_clients_use_the
 }
 
 #[test]
-fn large_reads_beyond_the_memory_for_responses_wait_their_turn_and_small_calls_pass_them() {
+fn large_reads_over_the_response_memory_limit_wait_without_blocking_small_calls() {
     let cluster = Cluster::of(1);
     run(async {
         let client = connect(cluster.addr(0)).await;

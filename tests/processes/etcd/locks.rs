@@ -55,7 +55,7 @@ fn a_lock_passes_to_the_oldest_waiter_that_is_still_there() {
 }
 
 #[test]
-fn an_observer_sees_each_value_of_a_leader_who_can_proclaim_only_while_it_leads() {
+fn observe_reports_each_leader_value_and_proclaim_fails_after_resign() {
     let cluster = Cluster::of(1);
     run(async {
         let client = connect(cluster.addr(0)).await;

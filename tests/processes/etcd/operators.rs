@@ -55,7 +55,7 @@ fn a_snapshot_is_a_backup_that_is_verified_and_restored() {
 }
 
 #[test]
-fn the_leader_is_moved_members_have_one_hash_and_an_alarm_stops_writes_until_it_is_disarmed() {
+fn etcdctl_moves_the_leader_compares_hashes_and_disarms_a_nospace_alarm() {
     let cluster = Cluster::of(3);
     let Some(etcdctl) = Etcdctl::at(&cluster.addrs().join(",")) else { return };
     let target = cluster.followers()[1];
@@ -155,7 +155,7 @@ fn etcds_alerts_fire_for_a_full_store_and_without_a_leader() {
 }
 
 #[test]
-fn certificates_alone_guard_a_node_and_a_plain_port_has_only_probes_and_metrics() {
+fn client_certificates_replace_a_password_and_the_metrics_port_serves_no_data() {
     let mut cluster = Cluster::empty(&[]);
     let (clients, probes) = (free_port(), format!("127.0.0.1:{}", free_port()));
     let (certificate, key, ca) = (file("server.pem"), file("server.key"), file("authority.pem"));

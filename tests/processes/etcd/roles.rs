@@ -31,7 +31,7 @@ fn refusal(addr: &str, lines: &[&str]) -> Option<String> {
 }
 
 #[test]
-fn an_installer_confines_its_users_in_every_protocol_and_no_client_stays_in_without_a_login() {
+fn auth_enable_enforces_logins_and_roles_for_etcd_redis_and_http_clients() {
     let mut cluster = Cluster::of(3);
     let Some(etcdctl) = Etcdctl::at(&cluster.addrs().join(",")) else { return };
     let mut redis = client::connect(cluster.addr(1)).unwrap();
@@ -74,7 +74,7 @@ fn an_installer_confines_its_users_in_every_protocol_and_no_client_stays_in_with
 }
 
 #[test]
-fn root_gets_nothing_beyond_the_versioned_keys_and_can_not_remove_the_password() {
+fn etcd_root_cannot_manage_redis_users_or_disable_the_configured_password() {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(b"our own password").unwrap();
     let mut cluster = Cluster::of(1);
@@ -156,7 +156,7 @@ fn a_revoked_permission_ends_on_every_node_and_a_recreated_role_has_no_users() {
 }
 
 #[test]
-fn an_installer_that_logs_in_as_root_with_our_password_stays_in_and_so_do_redis_clients() {
+fn auth_enable_keeps_root_and_redis_logins_with_the_password_file_working() {
     let mut cluster = Cluster::of(1);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     let file = cluster.dir().join("password");
@@ -171,7 +171,7 @@ fn an_installer_that_logs_in_as_root_with_our_password_stays_in_and_so_do_redis_
 }
 
 #[test]
-fn after_an_installer_root_saves_snapshots_and_manages_members_beside_an_administrator() {
+fn etcd_root_saves_snapshots_and_manages_members_even_if_a_redis_admin_exists() {
     let cluster = Cluster::of(3);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     cluster.tell(0, &["ACL", "SETUSER", "admin", "on", ">secret", "~*", "&*", "+@all"]);
@@ -205,7 +205,7 @@ fn root_gets_no_snapshot_of_redis_keys_that_the_default_user_may_not_read() {
 }
 
 #[test]
-fn root_gets_a_snapshot_with_a_script_only_while_default_has_no_password() {
+fn root_can_snapshot_stored_scripts_only_while_the_default_user_has_no_password() {
     let mut cluster = Cluster::with_flags(1, &["--engine", "disk"]);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     cluster.tell(0, &["SCRIPT", "LOAD", "return 1"]);

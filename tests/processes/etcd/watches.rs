@@ -101,7 +101,7 @@ fn a_watcher_that_does_not_read_blocks_no_other_call_and_misses_no_event() {
 }
 
 #[test]
-fn watchers_that_leave_more_unread_than_a_node_keeps_cost_other_clients_nothing() {
+fn stalled_watchers_over_the_buffer_limit_do_not_block_other_clients() {
     let cluster = Cluster::of(1);
     run(async {
         let (slow, other) = (connect(cluster.addr(0)).await, connect(cluster.addr(0)).await);

@@ -96,7 +96,7 @@ fn walk(
 }
 
 #[test]
-fn a_recovery_that_dies_at_any_disk_operation_is_finished_by_the_next() {
+fn recover_can_be_rerun_after_a_crash_at_any_disk_operation() {
     for flags in ENGINES {
         let (mut cluster, _) = survivor(flags);
         let template = cluster.recipe(0).data_dir.clone();
@@ -121,7 +121,7 @@ fn a_recovery_that_dies_at_any_disk_operation_is_finished_by_the_next() {
 }
 
 #[test]
-fn a_restore_that_dies_at_any_disk_operation_is_done_by_the_next() {
+fn restore_can_be_rerun_after_a_crash_at_any_disk_operation() {
     let old = Cluster::of(1);
     for n in 0..50 {
         old.tell(0, &["SET", &format!("k{n}"), &"v".repeat(n * 1000)]);
@@ -152,7 +152,7 @@ fn a_restore_that_dies_at_any_disk_operation_is_done_by_the_next() {
 }
 
 #[test]
-fn with_shards_a_recovery_and_a_restore_that_die_are_finished_by_the_next() {
+fn sharded_recover_and_restore_can_be_rerun_after_a_crash() {
     let mut old = Cluster::empty(&["--engine", "memory"]);
     old.add_with_flags(JoinMode::Bootstrap, &["--shards", "2"]);
     old.wait_until_ready();

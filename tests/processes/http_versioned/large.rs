@@ -43,7 +43,7 @@ fn an_answer_that_is_too_large_is_refused_without_being_built() {
 }
 
 #[test]
-fn large_values_pass_through_every_route_that_has_them_in_json() {
+fn every_json_endpoint_returns_large_values_intact() {
     let cluster = Cluster::of(1);
     let (addr, value) = (cluster.addr(0), "\u{e9}\"\n".repeat(200_000));
     let mut watch = StreamingResponse::send(addr, "GET watch?key=lock/1", "");

@@ -63,7 +63,7 @@ pub(crate) fn counts(report: &Value, names: &str) -> Value {
 }
 
 #[test]
-fn keys_of_every_type_are_compared_and_restored_with_or_without_newer_keys() {
+fn check_compares_keys_missing_keeps_existing_keys_and_merge_overwrites_them() {
     for engine in ENGINES {
         let (old, cluster) = (Cluster::with_flags(1, engine), Cluster::with_flags(1, engine));
         tell(
@@ -118,7 +118,7 @@ fn keys_of_every_type_are_compared_and_restored_with_or_without_newer_keys() {
 }
 
 #[test]
-fn what_has_expired_since_the_backup_is_counted_and_replaces_nothing() {
+fn keys_that_expired_since_the_backup_are_counted_and_overwrite_nothing() {
     let cluster = Cluster::of(1);
     tell(
         &cluster,
@@ -138,7 +138,7 @@ fn what_has_expired_since_the_backup_is_counted_and_replaces_nothing() {
 }
 
 #[test]
-fn a_wrong_source_key_or_flag_changes_nothing() {
+fn an_import_with_a_bad_file_encryption_key_or_flag_fails_and_writes_nothing() {
     let cluster = Cluster::of(1);
     let key = text(&cluster.dir().join("key"));
     quorate::done(&["backup", "keygen", &key]);
@@ -258,7 +258,7 @@ fn scratch_dirs(cluster: &Cluster) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_key_that_a_client_writes_just_before_the_import_does_is_left_alone() {
+fn import_missing_keeps_a_key_that_a_client_creates_during_the_import() {
     let cluster = Cluster::of(1);
     tell(&cluster, "SET a hold-here; RPUSH b old; RPUSH c old");
     add_long_list(&cluster);

@@ -16,7 +16,7 @@ fn assert_names(said: &str, parts: &[&str]) {
 }
 
 #[test]
-fn a_check_of_a_replica_names_the_differences_of_all_servers_of_the_source() {
+fn check_of_a_replica_reports_incompatibilities_of_the_primary_and_all_replicas() {
     let Some(program) = ReferenceKind::Valkey.program() else { return };
     let flags = "--notify-keyspace-events Ex --maxmemory-policy allkeys-lru --timeout 300";
     let flags = [&Vec::from_iter(flags.split(' '))[..], &["--rename-command", "FLUSHALL", ""]];
@@ -90,7 +90,7 @@ fn an_unsupported_data_command_fails_the_check_but_not_the_import() {
 }
 
 #[test]
-fn a_check_names_what_the_source_does_not_show() {
+fn check_lists_the_information_that_it_could_not_get_from_the_source() {
     let Some(program) = servers::newest() else { return };
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     // Later, SAVE could fail because the process that wrote a replica's snapshot still exists.

@@ -27,7 +27,7 @@ fn commands_during_pause(redis: &Redis) -> Vec<String> {
 }
 
 #[test]
-fn the_source_executes_as_many_commands_during_the_pause_for_many_keys_as_for_few() {
+fn commands_sent_to_the_paused_source_do_not_grow_with_the_number_of_keys() {
     let Some(program) = servers::newest() else { return };
     // With --merge, the import copies changed keys again, and does not replay commands.
     for flags in [&[][..], &["--merge"]] {
@@ -51,7 +51,7 @@ fn the_source_executes_as_many_commands_during_the_pause_for_many_keys_as_for_fe
 }
 
 #[test]
-fn writes_during_the_comparison_arrive_with_the_consumers_that_are_not_replicated() {
+fn writes_and_stream_consumers_added_during_the_cut_over_are_imported() {
     let Some(program) = servers::newest() else { return };
     let writes =
         "INCR 7; DEL #; SET new:# 1; XGROUP CREATE s# g $ MKSTREAM; XAUTOCLAIM s# g ann 0 0";

@@ -156,7 +156,7 @@ fn an_import_that_does_not_fit_leaves_nothing() {
 }
 
 #[test]
-fn etcd_may_need_tls_and_a_user_and_its_users_arrive_with_their_roles() {
+fn an_import_from_etcd_with_tls_and_auth_copies_keys_users_and_roles() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/tls/tests/data");
     let file = |name| data.join(name).display().to_string();
     let (certificate, key, ca) = (file("server.pem"), file("server.key"), file("authority.pem"));

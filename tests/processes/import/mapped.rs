@@ -27,7 +27,7 @@ fn await_count(cluster: &Cluster, lines: &str, wanted: i64) {
 }
 
 #[test]
-fn every_kind_of_source_arrives_beside_the_others_under_its_prefix() {
+fn imports_from_servers_and_files_coexist_under_separate_prefixes() {
     let Some(program) = servers::newest() else { return };
     let flags = ["--appendonly", "yes", "--appendfsync", "always", "--databases", "20"];
     let redis = Redis::start(&program, &[&flags[..], &["--notify-keyspace-events", "EA"]].concat());
@@ -131,7 +131,7 @@ fn a_flush_and_a_restart_affect_only_the_keys_of_the_import() {
 }
 
 #[test]
-fn the_url_of_an_application_is_followed_into_a_cluster_with_a_key_as_the_advice_says() {
+fn follow_accepts_a_client_library_url_and_needs_merge_for_a_non_empty_cluster() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("SET both new; SELECT 2; SET k v; ACL SETUSER app on >p@ss/word ~* &* +@all");

@@ -73,7 +73,7 @@ pub(crate) fn await_mark(redis: &Redis, cluster: &Cluster, key: &str) {
 }
 
 #[test]
-fn each_server_is_followed_through_the_death_of_the_leader_the_link_and_the_import() {
+fn follow_survives_a_killed_leader_a_dropped_link_and_a_restart_of_the_import() {
     let mut cluster = Cluster::of(3);
     for (program, is_diskless) in servers::all().into_iter().zip(["no", "yes", "yes"]) {
         let flags = ["--repl-diskless-sync", is_diskless, "--repl-backlog-size", "64mb"];
@@ -107,7 +107,7 @@ fn each_server_is_followed_through_the_death_of_the_leader_the_link_and_the_impo
 }
 
 #[test]
-fn a_key_or_a_field_whose_renewal_is_late_does_not_expire_before_the_cut_over() {
+fn keys_and_fields_whose_ttl_extension_arrives_late_survive_until_the_cut_over() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
@@ -383,7 +383,7 @@ fn a_failover_of_the_source_does_not_choose_the_import() {
 }
 
 #[test]
-fn a_cut_over_outlives_its_terminal() {
+fn a_cut_over_completes_after_sighup() {
     let Some(program) = servers::newest() else { return };
     let (redis, mut cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();

@@ -74,7 +74,7 @@ fn an_import_resumes_after_the_cluster_has_rejected_an_option_or_a_subcommand() 
 }
 
 #[test]
-fn the_error_for_such_a_write_in_an_append_only_file_recommends_an_rdb_file() {
+fn an_unsupported_write_in_an_aof_fails_with_advice_to_import_an_rdb_file() {
     let cluster = Cluster::of(1);
     let file = cluster.dir().join("appendonly.aof");
     for (line, why) in [(REGEX, "regular expr"), (UNKNOWN_OPTION, "syntax error")] {

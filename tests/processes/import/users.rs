@@ -22,7 +22,7 @@ fn may(cluster: &Cluster, [user, password]: [&str; 2], line: &str) -> bool {
 }
 
 #[test]
-fn the_users_of_each_server_and_of_its_file_keep_their_passwords_and_follow_the_prefix() {
+fn imported_users_keep_their_passwords_and_their_key_patterns_get_the_prefix() {
     let cluster = Cluster::of(1);
     let (acl, conf) = (cluster.dir().join("users.acl"), cluster.dir().join("redis.conf"));
     fs::write(&acl, USERS).unwrap();
@@ -53,7 +53,7 @@ fn the_users_of_each_server_and_of_its_file_keep_their_passwords_and_follow_the_
 }
 
 #[test]
-fn no_user_is_replaced_unasked_and_the_import_keeps_its_own_login() {
+fn overwriting_a_user_needs_replace_users_and_never_affects_the_importing_user() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell(

@@ -27,7 +27,7 @@ fn load(addr: &str, code: &str) {
 }
 
 #[test]
-fn groups_have_their_lag_deliveries_and_consumers_however_few_keys_are_compared() {
+fn consumer_groups_match_the_source_even_if_the_cut_over_compares_only_one_key() {
     let cluster = Cluster::of(1);
     for program in servers::all() {
         let redis = unusual(&program);
@@ -88,7 +88,7 @@ fn the_comparison_covers_all_stream_metadata_and_hashes_with_an_expired_field() 
 }
 
 #[test]
-fn a_cut_over_succeeds_with_values_that_each_server_writes_or_computes_in_its_own_way() {
+fn a_cut_over_succeeds_after_commands_with_implementation_dependent_results() {
     let cluster = Cluster::of(1);
     for program in servers::all() {
         let redis = unusual(&program);
@@ -120,7 +120,7 @@ fn a_cut_over_succeeds_with_values_that_each_server_writes_or_computes_in_its_ow
 }
 
 #[test]
-fn writes_that_only_the_source_accepts_in_that_form_are_followed() {
+fn follow_replays_writes_with_arguments_that_only_the_source_accepts() {
     let cluster = Cluster::of(1);
     for program in [servers::newest(), ReferenceKind::Valkey.program()].into_iter().flatten() {
         let redis = unusual(&program);

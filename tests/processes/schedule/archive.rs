@@ -104,7 +104,7 @@ fn a_flush_is_undone_into_the_other_engine_although_the_uploader_was_killed() {
 }
 
 #[test]
-fn in_s3_a_flush_is_undone_although_the_uploader_was_killed_before_its_file_had_a_name() {
+fn a_restore_from_s3_undoes_a_flush_although_the_uploader_was_killed_mid_upload() {
     let Some(server) = Server::start(&[]) else { return };
     let (proxy, credentials) = (Proxy::to(&server, "never"), server.credentials());
     let s3 = ["--s3-endpoint", &proxy.endpoint, "--s3-credentials-file", &credentials];
@@ -224,7 +224,7 @@ fn check_bad_files(place: &str, file: &Path, before: &str) {
 }
 
 #[test]
-fn a_bad_file_or_target_is_named_and_changes_nothing() {
+fn restore_rejects_a_bad_archive_file_or_a_target_outside_the_archive() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = Cluster::with_flags(1, &flags(place));
@@ -309,7 +309,7 @@ fn the_loss_of_the_last_file_is_noticed_and_a_restore_states_until_when_it_is_co
 }
 
 #[test]
-fn a_replay_goes_through_an_upgrade_new_members_a_huge_entry_and_a_staged_result() {
+fn restore_replays_an_archive_with_a_format_upgrade_a_join_and_huge_writes() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = Cluster::empty(&flags(place));
@@ -389,7 +389,7 @@ fn the_archive_is_turned_on_at_run_time_follows_retention_and_shows_its_failures
 }
 
 #[test]
-fn an_emptied_location_gets_a_backup_at_once_and_a_corrupt_backup_names_a_fallback() {
+fn deleted_backups_are_replaced_and_restore_suggests_a_fallback_for_a_corrupt_one() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = Cluster::with_flags(1, &flags(place));

@@ -33,7 +33,7 @@ fn wait_for_no_alarm(cluster: &Cluster, node: usize, kind: &str) {
 }
 
 #[test]
-fn a_shard_on_nodes_with_no_archive_or_another_raises_an_alarm_and_fails_a_restore_to_the_end() {
+fn a_shard_missing_from_the_archive_raises_an_alarm_and_fails_restore_until_end() {
     let mut cluster = Cluster::empty(&["--tick-ms", "60"]);
     let [place, other, data, spool] =
         ["place", "other", "new", ""].map(|it| cluster.dir().join(it).display().to_string());

@@ -33,7 +33,7 @@ fn is_encrypted(file: &Path) -> bool {
 }
 
 #[test]
-fn only_its_key_opens_a_backup_and_only_a_backup_of_that_key_is_opened() {
+fn verify_and_restore_reject_a_wrong_key_and_damaged_or_unencrypted_backups() {
     let cluster = Cluster::of(1);
     let (dir, addr) = (cluster.dir(), cluster.addr(0));
     let [(key, id), (other, other_id)] = ["key", "other"].map(|name| keygen(dir, name));
@@ -104,7 +104,7 @@ fn the_program_age_decrypts_a_backup_and_makes_keys_but_no_backups() {
 }
 
 #[test]
-fn a_new_key_makes_a_backup_due_and_no_request_changes_or_shows_it() {
+fn a_new_encryption_key_triggers_a_backup_and_cannot_be_read_or_set_remotely() {
     let dir = tempfile::tempdir().unwrap();
     let [(key, old_id), (new, new_id)] = ["key", "new"].map(|name| keygen(dir.path(), name));
     let (place, old) = (text(&dir.path().join("backups")), fs::read_to_string(&key).unwrap());
@@ -183,7 +183,7 @@ fn without_the_key_nobody_adds_plain_files_to_encrypted_backups() {
 }
 
 #[test]
-fn neither_a_named_file_nor_a_damaged_backup_admits_a_plain_backup_beside_encrypted_ones() {
+fn backup_create_writes_no_plain_file_beside_encrypted_backups_even_damaged_ones() {
     let (cluster, other) = (Cluster::of(1), Cluster::of(1));
     let ((key, _), dir) = (keygen(cluster.dir(), "key"), cluster.dir().join("backups"));
     let (place, named) = (text(&dir) + "/", text(&dir.join("named.qbk")));
@@ -258,7 +258,7 @@ fn in_s3_backups_of_several_parts_are_encrypted_counted_removed_and_imported() {
 }
 
 #[test]
-fn keys_come_back_from_an_archive_whose_key_has_changed_and_a_planted_file_is_refused() {
+fn import_reads_an_archive_across_a_key_rotation_and_rejects_an_unencrypted_file() {
     for engine in ENGINES {
         let dir = tempfile::tempdir().unwrap();
         let [(key, old_id), (new, new_id)] = ["key", "new"].map(|name| keygen(dir.path(), name));

@@ -64,7 +64,7 @@ fn a_file_that_only_has_the_name_of_a_backup_is_not_recorded() {
 }
 
 #[test]
-fn the_backup_of_a_killed_maker_is_adopted_only_if_it_still_verifies() {
+fn a_backup_uploaded_just_before_a_crash_is_recorded_only_if_it_verifies() {
     for is_damaged in [false, true] {
         let Some(server) = Server::start(&[]) else { return };
         let mut cluster = Cluster::of(1);
@@ -93,7 +93,7 @@ fn the_backup_of_a_killed_maker_is_adopted_only_if_it_still_verifies() {
 }
 
 #[test]
-fn a_new_destination_gets_a_backup_at_once_and_members_that_differ_make_no_more() {
+fn a_new_destination_gets_one_backup_even_while_members_disagree_on_the_destination() {
     let dir = tempfile::tempdir().unwrap();
     let [old, new, unusable] = ["old", "new", "file/below"].map(|name| dir.path().join(name));
     fs::write(dir.path().join("file"), "").unwrap();
@@ -121,7 +121,7 @@ fn a_new_destination_gets_a_backup_at_once_and_members_that_differ_make_no_more(
 }
 
 #[test]
-fn a_backup_that_has_vanished_is_reported_with_the_next_one() {
+fn the_next_scheduled_backup_reports_that_the_previous_backup_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::with_flags(1, &[["--backup-to", text(dir.path())], ONCE].concat());
     let name = backup_in(&cluster, 0, dir.path())["name"].take();
@@ -152,7 +152,7 @@ fn a_wall_clock_that_jumps_neither_makes_a_backup_overdue_nor_hides_that_it_is()
 }
 
 #[test]
-fn a_restore_with_a_nodes_file_makes_the_directory_that_this_node_needs() {
+fn restore_takes_the_engine_id_and_data_dir_from_a_config_file() {
     let dir = tempfile::tempdir().unwrap();
     let [place, data, file] = ["backups", "data", "q.toml"].map(|name| dir.path().join(name));
     let cluster = Cluster::with_flags(1, &[["--backup-to", text(&place)], ONCE].concat());

@@ -122,7 +122,7 @@ const TROUBLE: [(&str, Fault); 7] = [
 ];
 
 #[test]
-fn a_backup_is_made_and_restored_through_every_kind_of_trouble() {
+fn backup_and_restore_succeed_despite_s3_errors_and_lost_or_corrupt_responses() {
     let Some(server) = Server::start(&[]) else { return };
     let mut cluster = Cluster::of(1);
     fill(&cluster, 0, 9);
@@ -216,7 +216,7 @@ fn relay(node: &str) -> (String, JoinHandle<()>) {
 }
 
 #[test]
-fn while_s3_stalls_the_node_is_read_and_no_upload_outlives_a_signal_or_the_next_command() {
+fn a_stalled_s3_upload_is_aborted_on_a_signal_or_by_the_next_backup_create() {
     let Some(server) = Server::start(&[]) else { return };
     let cluster = Cluster::of(1);
     fill(&cluster, 0, 16);

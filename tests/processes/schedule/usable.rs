@@ -78,7 +78,7 @@ fn a_restore_from_a_location_with_two_clusters_mentions_the_archived_writes() {
 }
 
 #[test]
-fn with_shards_unreadable_backups_block_only_their_own_time() {
+fn a_sharded_restore_ignores_corrupt_backups_that_its_target_does_not_need() {
     let mut cluster =
         Cluster::empty(&["--shards", "2", "--backup-every", "1s", "--archive-every", "1s"]);
     let dir = cluster.dir().join("place");
@@ -136,7 +136,7 @@ fn the_advice_for_a_key_file_with_a_passphrase_is_to_decrypt_a_copy() {
 }
 
 #[test]
-fn a_saved_connection_supplies_the_location_and_the_printed_time_selects_the_state() {
+fn backup_log_uses_the_saved_connection_and_prints_times_that_import_accepts() {
     let dir = tempfile::tempdir().unwrap();
     let [place, saved, config] =
         ["place", "connection.toml", "backups.toml"].map(|name| text(&dir.path().join(name)));

@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, SHARDS};
 use crate::quorate;
 
 #[test]
-fn a_full_cache_spares_other_keys_and_its_last_prefix_needs_confirmation() {
+fn only_cache_prefixes_are_evicted_and_removing_the_last_prefix_needs_confirmation() {
     for flags in [&[][..], SHARDS] {
         let cluster = Cluster::with_flags(1, flags);
         let args = |line: &'static str| {

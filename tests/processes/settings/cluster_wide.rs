@@ -129,7 +129,7 @@ fn a_node_with_memory_for_only_some_shards_joins_a_balanced_cluster_of_disk_node
 }
 
 #[test]
-fn a_returning_member_evicts_nothing_after_the_others_have_overridden_the_value_that_it_missed() {
+fn a_returning_members_outdated_max_memory_is_ignored_and_evicts_nothing() {
     let mut cluster = cache("8mb", &[]);
     cluster.kill(&[2]);
     run(&cluster, 0, &["config", "set", "max-memory", "16mb"]);

@@ -90,7 +90,7 @@ fn check_bad_backups(path: &Path, good: &[u8], later: &[u8]) {
 }
 
 #[test]
-fn a_backup_is_one_file_with_all_shards_and_other_machines_join_its_restore() {
+fn one_backup_file_restores_all_shards_into_a_cluster_that_new_nodes_can_join() {
     for (engine, other) in ENGINES.into_iter().zip([ON_DISK, &[]]) {
         let mut old = Cluster::empty(engine);
         old.add_with_flags(JoinMode::Bootstrap, &["--shards", "4"]);
@@ -250,7 +250,7 @@ fn a_flush_and_a_deletion_are_undone_in_all_shards_although_most_of_them_are_idl
 }
 
 #[test]
-fn retention_leaves_each_shard_the_entries_after_the_oldest_backup_and_a_shutdown_adds_the_last() {
+fn every_shard_is_restorable_to_its_last_write_after_retention_and_a_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let every = ["--backup-every", "2s", "--backup-keep", "2", "--archive-every", "1s"];
@@ -285,7 +285,7 @@ fn retention_leaves_each_shard_the_entries_after_the_oldest_backup_and_a_shutdow
 }
 
 #[test]
-fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_gets_a_warning() {
+fn replay_tolerates_wrong_backup_times_and_restore_reports_a_shard_missing_a_flush() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let every = ["--backup-every", "999999d", "--archive-every", "1s"];
@@ -373,7 +373,7 @@ fn a_recovery_with_a_newer_shard_from_another_node_syncs_the_roots_functions_to_
 }
 
 #[test]
-fn after_a_take_over_the_shards_of_the_old_cluster_stop_with_its_root() {
+fn after_a_take_over_the_old_nodes_reject_shard_writes_and_exit() {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_with_flags(JoinMode::Bootstrap, &["--shards", "4"]);
     cluster.add(JoinMode::Join);

@@ -132,7 +132,7 @@ fn every_shard_evicts_by_the_policy_that_was_set_in_the_root() {
 }
 
 #[test]
-fn a_script_in_one_shard_holds_up_no_other_counts_subscribers_and_can_be_killed() {
+fn an_endless_script_blocks_only_its_own_shard_and_can_be_killed() {
     let cluster = three_machines(&["--busy-reply-threshold", "100ms"]);
     let mut listener = connect(cluster.addr(2)).unwrap();
     let mut listening = listener.as_pubsub();

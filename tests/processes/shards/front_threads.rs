@@ -91,7 +91,7 @@ fn stop_cleanly(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
-fn connections_from_before_the_first_split_move_and_reach_every_namespace() {
+fn a_pre_split_connection_moves_to_a_front_thread_and_reaches_every_namespace() {
     for io_threads in ["0", "2"] {
         let mut cluster =
             Cluster::with_flags(1, &[THREADS, &["--io-threads", io_threads]].concat());
@@ -155,7 +155,7 @@ fn a_front_thread_reaches_shards_that_its_node_does_not_store() {
 }
 
 #[test]
-fn a_connection_that_has_moved_reads_stale_data_without_a_majority() {
+fn a_readonly_connection_on_a_front_thread_reads_without_a_majority() {
     let mut cluster = three_machines(THREADS);
     let mut client = open_on_front(cluster.addr(0));
     expect(&mut client, "SET a 1; SET b 2; READONLY", "OK; OK; OK");

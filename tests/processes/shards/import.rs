@@ -35,7 +35,7 @@ fn assert_finished_in_all_shards(cluster: &Cluster) {
 }
 
 #[test]
-fn files_and_servers_arrive_in_all_shards_and_an_export_brings_them_back() {
+fn an_import_fills_all_shards_and_redis_loads_the_same_data_from_an_export() {
     let (Some(newest), Some(valkey)) = (servers::newest(), ReferenceKind::Valkey.program()) else {
         return;
     };
@@ -153,7 +153,7 @@ fn a_redis_cluster_is_followed_through_the_death_of_a_machine_and_of_the_import(
 }
 
 #[test]
-fn a_server_that_mixes_slots_is_followed_and_etcd_arrives_beside_it() {
+fn cross_slot_writes_from_redis_and_keys_from_etcd_are_imported_into_one_cluster() {
     let Some(program) = servers::newest() else { return };
     let (cluster, redis) = (with_shards(&[]), Redis::start(&program, &[]));
     redis.tell("MSET a 1 b 2 c 3 d 4");

@@ -121,7 +121,7 @@ fn a_machine_that_has_lost_a_shard_or_its_disk_gets_all_back() {
 }
 
 #[test]
-fn the_only_machine_does_not_begin_a_lost_shard_anew() {
+fn a_single_node_does_not_serve_a_shard_whose_directory_was_lost() {
     let mut cluster = alone(&["--shards", "2"]);
     // `foo` is in shard 2, `bar` in shard 1.
     cluster.tell(0, &["SET", "foo", "1"]);
@@ -249,7 +249,7 @@ fn a_full_cache_stores_a_large_value_in_an_empty_shard() {
 }
 
 #[test]
-fn a_change_of_votes_is_done_and_a_node_is_ready_only_when_all_shards_have_followed() {
+fn membership_commands_and_readiness_wait_until_all_shards_have_changed_voters() {
     let mut cluster = alone(&["--shards", "4"]);
     let votes = |cluster: &Cluster, node, name: &str| {
         let has_vote = |row: &serde_json::Value| row["id"] == name && row["voter"] == true;
@@ -306,7 +306,7 @@ fn the_library_opens_no_directory_of_a_cluster_with_shards() {
 }
 
 #[test]
-fn the_most_shards_run_on_few_threads_and_one_more_is_refused() {
+fn the_maximum_of_64_shards_uses_a_bounded_number_of_threads_and_65_is_rejected() {
     let mut cluster = alone(&["--shards", "64", "--engine", "disk", "--snapshot-log-size", "32kb"]);
     // This much data makes most shards flush, and a script this long runs outside the event loop.
     let script = "for i = 1, 5e5 do end return redis.call('SET', KEYS[1], string.rep('x', 50000))";

@@ -8,7 +8,7 @@ use crate::patience::{LONG, until};
 use crate::quorate::{done, refused, run};
 
 #[test]
-fn a_plan_sees_undeclared_keys_on_the_leader_and_reports_an_unreachable_node() {
+fn shard_plan_sees_undeclared_script_keys_and_reports_an_unreachable_node() {
     let mut cluster = Cluster::of(3);
     let followers = cluster.followers();
     let addr = cluster.addr(followers[0]).to_owned();
@@ -36,7 +36,7 @@ fn a_plan_sees_undeclared_keys_on_the_leader_and_reports_an_unreachable_node() {
 }
 
 #[test]
-fn a_split_that_would_break_a_request_is_refused_with_the_client_the_command_and_the_keys() {
+fn a_split_that_would_break_a_request_fails_and_names_the_client_command_and_keys() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let mut client = connect(addr).unwrap();
@@ -72,7 +72,7 @@ fn a_split_between_the_queues_of_an_idle_worker_is_refused() {
 }
 
 #[test]
-fn a_quiet_application_gets_a_command_only_on_request() {
+fn under_low_load_shard_plan_proposes_a_split_only_with_the_all_flag() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     // A blocked command counts once in every watch.

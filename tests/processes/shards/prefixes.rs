@@ -87,7 +87,7 @@ fn sort_fails_only_if_it_reads_a_key_of_another_namespace() {
 }
 
 #[test]
-fn commands_preview_the_selected_keys_and_reject_a_pattern_that_nothing_uses() {
+fn the_prefix_flag_previews_matching_keys_and_rejects_a_mistaken_glob_pattern() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let at = |words: &'static str| Vec::from_iter(words.split(' ').chain(["--addr", addr]));

@@ -90,7 +90,7 @@ fn a_publish_follows_the_thousands_of_messages_of_an_earlier_script() {
 }
 
 #[test]
-fn a_staged_transaction_publishes_after_a_slow_script_of_another_shard() {
+fn a_huge_transaction_publishes_after_an_earlier_slow_script_on_another_shard() {
     let cluster = three_machines(&[]);
     let mut connection = connect(cluster.addr(1)).unwrap();
     let mut subscriber = connection.as_pubsub();

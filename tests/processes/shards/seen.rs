@@ -122,7 +122,7 @@ fn a_busy_script_is_an_alarm_of_its_shard(cluster: &Cluster) {
 }
 
 #[test]
-fn a_full_node_has_one_alarm_whose_advice_clears_it_and_a_flush_reports_its_total() {
+fn all_shards_share_one_memory_full_alarm_and_flush_events_count_all_removed_keys() {
     let mut cluster = Cluster::empty(&[]);
     let audit = cluster.dir().join("audit");
     let flags = ["--shards", "4", "--engine", "memory", "--audit-log", audit.to_str().unwrap()];

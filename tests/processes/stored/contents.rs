@@ -188,7 +188,7 @@ fn keys_of(connection: &mut Connection) -> Result<Vec<Vec<u8>>, String> {
 }
 
 #[test]
-fn every_difference_is_reported() {
+fn missing_extra_and_changed_keys_and_lost_writes_are_reported() {
     let parse = |rows: &str| Contents::parse(&serde_json::from_str(rows).unwrap(), &2.into());
     let wanted = parse(r#"[[0,"a",1,"00","int",-1,"\"1\""],[1,"b",1,"00","raw",9,null]]"#);
     let tail = r#"[0,"tail%3Ax1",1,"0","int",-1,null],[0,"tail%3Ax2",1,"0","int",-1,null]"#;

@@ -71,7 +71,7 @@ fn work(cluster: &Cluster) -> Connection {
 }
 
 #[test]
-fn diagnostics_show_a_name_only_to_a_user_who_is_permitted_to_see_it() {
+fn diagnostics_reveal_other_clients_activity_only_to_users_with_permission() {
     let cluster = Cluster::of(1);
     let mut admin = connect(cluster.addr(0)).unwrap();
     let library = "#!lua name=l\nredis.register_function{function_name='spin',flags={'no-writes'},\

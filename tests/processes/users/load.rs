@@ -13,7 +13,7 @@ use crate::{quorate, tool};
 const NAME: &str = "-a,b='`$c";
 
 #[test]
-fn the_command_from_the_doctor_stops_a_hung_reader_on_all_nodes() {
+fn the_command_that_doctor_suggests_disables_the_user_of_a_stalled_client() {
     let cluster = Cluster::with_flags(3, &["--max-memory", "256mb"]);
     cluster.tell(0, &["ACL", "SETUSER", NAME, "on", ">p", "+@all", "~*"]);
     cluster.tell(0, &["SET", "k", &"v".repeat(100_000)]);

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_that_ran_earlier_keep_their_counts_verdict_and_time() {
+    fn already_finished_step_reports_its_recorded_counts_and_time() {
         let time = Duration::from_secs(9);
         let output = "test result: ok. 7 passed; 0 failed; 0 ignored\n".to_owned();
         let finished = CapturedOutput { verdict: Verdict::Failed, time, output };

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_full_run_draws_a_seed_and_its_repeat_command_keeps_the_seed() {
+    fn only_a_full_run_picks_a_random_seed_and_the_repeat_command_includes_it() {
         assert_eq!(Options::parse(&[]).unwrap().seed, None);
         let draw = || Options::parse(&["--full"]).unwrap().seed.unwrap();
         assert_ne!([draw(), draw()], [draw(), draw()]);

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_get_the_binary_the_seed_and_the_variable_of_their_row() {
+    fn suite_commands_get_the_binary_the_seed_and_the_suites_environment_variable() {
         let run = SuiteAction::Lines(&["printenv QUORATE_TEST_BINARY QUORATE_TEST_SEED OWN"]);
         let suite = test("a", Level::Full, run).variable("OWN", "BINARY");
         let StepAction::Commands(lines) = suite.step(Some(7)).unwrap().work else {

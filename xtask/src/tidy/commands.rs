@@ -65,7 +65,7 @@ mod tests {
     const ROWS: &str = "//! Strings.\nconst C: &[Spec] = &[\n    Spec::new(Id::Get, \"GET\", 2, Family::String),\n    Spec::data(\n        Id::Set,\n        \"SET\",\n        -3,\n    ),\n];\n";
 
     #[test]
-    fn command_in_no_script_is_reported() {
+    fn command_that_no_test_script_uses_is_reported() {
         let findings = check(&Tree::of(&[
             ("crates/api/src/command/string.rs", ROWS),
             (INTERNAL, "Spec::new(Id::KvGet, \"KV.GET\", 2)"),

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_whole_commands_and_dashes_are_not() {
+    fn comments_full_command_lines_and_other_dashes_are_not_reported_as_flags() {
         for line in ["// --id", "\"quorate recover --yes\"", "a - -b", "\"a--b\"", "x --> y", "--1"]
         {
             assert_eq!(found("src/a.rs", line), 0, "{line}");

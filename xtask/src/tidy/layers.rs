@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_data_command_or_the_kind_of_engine_is_reported_in_the_replica_only() {
+    fn data_command_ids_and_engine_kinds_are_reported_only_in_the_replica_crate() {
         let text = "f(api::CommandId::Xread, Id::Blpop);\nkind == EngineKind::Disk\n";
         assert_eq!(lines_found("crates/replica/src/read.rs", text), 3);
         assert_eq!(lines_found("crates/replica/src/read/tests.rs", text), 0);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn its_own_commands_and_other_ids_are_not() {
+    fn replica_command_ids_and_unrelated_id_types_are_not_reported() {
         let text = "f(CommandId::StagePut, Id::EvalRo, NodeId::default());\n";
         assert_eq!(lines_found("crates/replica/src/read.rs", text), 0);
     }

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_version_is_reported_and_another_package_is_not() {
+    fn version_mismatch_in_the_fuzz_lockfile_is_reported_but_an_extra_package_is_not() {
         let lock = |packages: &[(&str, &str)]| -> String {
             let package = |(name, version): &(&str, &str)| {
                 format!("[[package]]\nname = \"{name}\"\nversion = \"{version}\"\n\n")

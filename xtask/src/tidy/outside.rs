@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_word_is_reported() {
+    fn every_forbidden_path_and_host_is_reported() {
         for word in PATHS.iter().chain(HOSTS) {
             let tree = Tree::of(&[("README.md", &format!("# T\nsee `{word}x`\n"))]);
             assert_eq!(check(&tree).len(), 1, "{word}");
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn relative_paths_with_the_same_end_are_not() {
+    fn relative_paths_that_end_in_a_forbidden_path_are_not_reported() {
         let text = PATHS.iter().map(|path| format!("home{path}a ./{path}\n")).collect::<String>();
         assert_eq!(check(&Tree::of(&[("a.txt", &text)])), []);
     }

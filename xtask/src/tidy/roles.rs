@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_spelling_of_the_setting_is_reported_outside_of_the_allowed_files() {
+    fn s3_role_source_in_any_spelling_is_reported_outside_the_allowed_files() {
         for text in ["--s3-role-source", "QUORATE_S3_ROLE_SOURCE", "roleSource", "169.254.170.2"] {
             for path in ["tests/cli/a.rs", "bench/a.py", "docs/operate/a.md", "Containerfile"] {
                 assert_eq!(check(&Tree::of(&[(path, text)])).len(), 1, "{path}: {text}");

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_path() {
+    fn path_helpers_return_the_file_name_extension_and_directories() {
         assert_eq!(file_name("a/b/c.rs"), "c.rs");
         assert_eq!(extension("a.b/c.tar.gz"), "gz");
         assert_eq!(extension("a.b/Makefile"), "");

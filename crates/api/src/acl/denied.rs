@@ -129,7 +129,7 @@ mod tests {
     use crate::{CommandId, OwnedArgs, command};
 
     #[test]
-    fn the_missing_permission_is_recovered_from_each_released_text() {
+    fn the_missing_permission_is_parsed_from_each_acl_error_of_a_script() {
         let (spec, args) = (command::spec(CommandId::Client), OwnedArgs::new(["CLIENT", "LIST"]));
         for (denied, text, missing) in [
             (

@@ -106,7 +106,7 @@ mod tests {
     use crate::encoded::{ListEncoder, ReplyShape};
 
     #[test]
-    fn names_are_removed_from_encoded_lists_too() {
+    fn unreadable_keys_are_filtered_from_encoded_keys_and_scan_replies() {
         let mut user = User::default();
         user.set(b"~own:*").unwrap();
         let (name, acl_version) = ("app".into(), AclVersion::TRUSTED);

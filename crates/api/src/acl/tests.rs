@@ -41,7 +41,7 @@ fn expect(rules: &str, allowed: &[&str], denied: &[(&str, Denied)]) {
 }
 
 #[test]
-fn rules_for_module_remain_valid_and_do_not_demote_an_administrator() {
+fn acl_rules_for_the_module_command_are_valid_and_leave_an_admin_unrestricted() {
     assert!(user("~* &* +@all -module -module|load").is_unrestricted());
     expect("+module|list", &["MODULE LIST"], &[("MODULE HELP", Denied::Command)]);
 }
@@ -137,7 +137,7 @@ fn an_invalid_rule_is_rejected_with_the_redis_error_message() {
 }
 
 #[test]
-fn no_rule_with_a_space_is_stored_as_several() {
+fn an_acl_rule_with_whitespace_is_rejected_unless_it_is_a_password() {
     let heads = ["+select|0", "+get", "-sync|x", "+lolwut|x", "+@read", "~a", "%R~a", "&a", "on"];
     for head in heads {
         for space in [" ", "\t", "\n", "\r", "\0"] {
@@ -152,7 +152,7 @@ fn no_rule_with_a_space_is_stored_as_several() {
 }
 
 #[test]
-fn a_backup_needs_all_permissions_or_sync_by_name_and_all_keys() {
+fn a_backup_needs_all_permissions_or_an_explicit_sync_rule_and_reading_all_keys() {
     for (rules, may) in [
         ("+@all ~* &*", true),
         ("+sync %R~*", true),
@@ -370,7 +370,7 @@ fn rules_may_name_subcommands_that_only_redis_has() {
 }
 
 #[test]
-fn no_rule_from_before_the_versioned_keys_allows_them_unless_it_allows_everything() {
+fn vkv_commands_need_an_explicit_acl_rule_or_an_unrestricted_user() {
     let denied = ["VKV.RANGE k", "VKV.CHANGES k", "VKV.PUT k v", "VKV.LEASE LIST", "VKV.COMPACT 1"];
     let every_category = command::CATEGORIES.map(|name| format!("+@{name}"))[..23].join(" ");
     for rules in ["~* +@all", "~* &* +@all -@dangerous", &format!("~* &* {every_category}")] {
@@ -411,7 +411,7 @@ fn a_range_of_versioned_keys_must_lie_within_the_prefixes_of_the_user() {
 }
 
 #[test]
-fn a_user_that_only_reads_has_leases_without_keys() {
+fn a_read_only_user_may_renew_and_revoke_only_leases_without_keys() {
     let allowed =
         ["VKV.LEASE GRANT 9", "VKV.LEASE KEEPALIVE 1 WITHIN", "VKV.LEASE REVOKE 1 WITHIN"];
     let denied = ["VKV.LEASE KEEPALIVE 1", "VKV.LEASE REVOKE 1", "VKV.LEASE REVOKE 1 RANGE a b"];
@@ -446,7 +446,7 @@ fn may(users: &Users, name: &str, line: &str) -> bool {
 }
 
 #[test]
-fn a_watch_survives_changes_to_other_roles_but_not_losing_a_permission_gained_later() {
+fn a_watch_survives_unrelated_role_changes_but_not_the_loss_of_any_permission() {
     let mut users = with_roles(&[("ann", "role:f")], |_| ());
     let (mut rights, first) = (WatchPermissions::of(&users, AclVersion(10)), users.roles().clone());
     let set = |users: &mut Users, name: &[u8], role: Option<Role>, narrowed| {
@@ -465,7 +465,7 @@ fn a_watch_survives_changes_to_other_roles_but_not_losing_a_permission_gained_la
 }
 
 #[test]
-fn a_lease_renewal_does_not_write_many_ranges_to_the_log() {
+fn a_user_with_500_key_ranges_may_renew_a_lease_without_listing_the_ranges() {
     let one = |at| {
         let range = crate::versioned::KeyRange::prefix(format!("/service/{at}/"));
         Permission { range, reads: true, writes: true }
@@ -477,7 +477,7 @@ fn a_lease_renewal_does_not_write_many_ranges_to_the_log() {
 }
 
 #[test]
-fn roles_give_their_ranges_of_versioned_keys_and_nothing_else() {
+fn a_role_grants_access_to_its_versioned_key_ranges_but_no_redis_commands() {
     use crate::versioned::{LeaseKeepAlive, Request as _};
     let users = with_roles(&[("ann", "role:h role:f role:gone"), ("root", "role:root")], |_| ());
     for line in ["VKV.PUT g v PREVKV", "VKV.RANGE g TO \0", "VKV.LEASE REVOKE 1 RANGE f g"] {
@@ -530,7 +530,7 @@ fn with_authentication_enabled_default_needs_a_password_to_access_versioned_keys
 }
 
 #[test]
-fn a_user_with_patterns_may_revoke_a_lease_only_within_them() {
+fn lease_revocation_is_confined_to_the_writable_key_patterns_of_the_user() {
     use crate::versioned::{LeaseRevoke, Request as _};
     let rules = "+@versioned ~a/* %R~r/*";
     let denied = ["VKV.LEASE REVOKE 1", "VKV.LEASE REVOKE 1 WITHIN r/*", "VKV.LEASE TTL 1 KEYS"];
@@ -542,7 +542,7 @@ fn a_user_with_patterns_may_revoke_a_lease_only_within_them() {
 }
 
 #[test]
-fn root_operates_the_cluster_only_with_permissions_that_disabling_authentication_would_give() {
+fn the_root_role_may_back_up_only_if_default_is_unrestricted_and_has_no_password() {
     for (default, name, expected) in [
         ("on nopass ~* &* +@all", "root", true),
         ("on nopass ~* &* +@all", "ann", false),

@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_node_needs_the_password_that_a_client_needs() {
+    fn a_joining_node_needs_a_password_unless_anonymous_clients_have_admin_access() {
         let [node, stored, root] = ["node", "stored", "root"].map(|it| digest(it.as_bytes()));
         for (default, enabled, own, expected) in [
             ("on nopass +@all -set", 0, None, None),
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn an_override_covers_replayed_passwords_and_ends_at_the_next_change() {
+    fn the_node_password_overrides_stored_passwords_until_the_default_user_changes() {
         let roster = SharedUsers::default();
         roster.set_password(b"node");
         roster.override_stored_passwords();
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pending_change_applies_to_logins_at_once_and_permits_no_write_until_it_is_stored() {
+    fn a_pending_acl_change_applies_to_logins_at_once_but_to_writes_only_once_stored() {
         let roster = SharedUsers::default();
         let wanted = User::decode(b"on >node");
         roster.set_pending(UserChanges::from([

@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_has_its_documented_bytes() {
+    fn the_backup_history_record_has_its_documented_encoding() {
         let record = full("x").encode();
         let without_zeros: Vec<u8> = record.iter().copied().filter(|byte| *byte != 0).collect();
         let expected =
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn the_indexes_of_the_maximum_number_of_shards_fit_and_map_to_each_shard() {
+    fn the_history_record_holds_the_backup_indexes_of_the_maximum_number_of_shards() {
         let shards = vec![ShardHistory { last: 9, from: 7, checked: 8 }; crate::limits::SHARDS_MAX];
         let mut history = History { shards, ..full(&"x".repeat(TEXT_BYTES_MAX)) };
         let (record, start) = (history.encode(), full(&"x".repeat(TEXT_BYTES_MAX)).encode().len());

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_request_gets_every_other_grant_for_a_second_after_a_departure() {
+    fn memory_grants_alternate_between_oldest_and_newest_request_after_a_client_leaves() {
         let mut order = GrantScheduler::default();
         order.on_departure();
         assert_eq!(grants(&mut order, 4, 0), [0, 99, 1, 98]);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn stale_requests_are_cleared_first_but_do_not_starve_the_newest_request() {
+    fn requests_of_disconnected_clients_go_first_but_do_not_starve_the_newest_request() {
         let mut order = GrantScheduler::default();
         order.on_departure();
         assert_eq!(grants(&mut order, 5, 3), [0, 1, 2, 3, 99]);

@@ -36,7 +36,7 @@ fn the_pool_is_a_sixth_of_the_memory_limit_within_its_bounds() {
 }
 
 #[test]
-fn the_margin_grows_with_the_memory_that_the_data_does_not_use() {
+fn the_pool_may_exceed_its_limit_by_more_when_the_node_has_more_spare_memory() {
     let pool = pool();
     // A node always reports at least an eighth of its memory limit as spare.
     for (limit, spare, expected) in
@@ -49,7 +49,7 @@ fn the_margin_grows_with_the_memory_that_the_data_does_not_use() {
 }
 
 #[test]
-fn however_large_the_debt_of_others_a_small_account_neither_waits_nor_is_refused() {
+fn a_small_client_is_neither_paused_nor_refused_when_others_overfill_the_pool() {
     let pool = pool();
     let large = Vec::from_iter((0..40).map(|_| charge(&pool, "default", 25 * MIB)));
     let mut small = charge(&pool, "default", 0);
@@ -107,7 +107,7 @@ fn a_reader_may_pause_for_ten_seconds_but_must_keep_an_average_rate() {
 }
 
 #[test]
-fn a_client_that_waits_for_memory_is_evicted_only_for_a_read_and_only_after_ten_seconds() {
+fn clients_waiting_for_memory_are_evicted_only_after_blocking_reads_for_ten_seconds() {
     let pool = pool();
     let mut holder = charge(&pool, "shop", 0);
     assert!(grows(&mut holder, 70 * MIB) && holder.is_overdrawn());
@@ -126,7 +126,7 @@ fn a_client_that_waits_for_memory_is_evicted_only_for_a_read_and_only_after_ten_
 }
 
 #[test]
-fn a_large_read_waits_above_the_limit_and_fails_above_the_ceiling_but_not_for_the_overdraft() {
+fn a_large_read_waits_above_the_pool_limit_and_fails_above_the_pool_ceiling() {
     let pool = pool();
     let (reader, mut holder) = (pool.account(), charge(&pool, "default", 0));
     assert!(grows(&mut holder, 2 * pool.ceiling()));
@@ -227,7 +227,7 @@ fn hung_subscribers_and_blocked_commands_do_not_postpone_reads_indefinitely() {
 }
 
 #[test]
-fn lasting_memory_ends_at_the_ceiling_and_a_refusal_is_noted_once() {
+fn subscription_memory_is_refused_above_the_pool_ceiling_and_reported_once() {
     let pool = Pool::default();
     let account = pool.account_of(Consumer::Subscriptions);
     assert!(account.check_lasting(pool.ceiling() + 1).is_err());
@@ -241,7 +241,7 @@ fn lasting_memory_ends_at_the_ceiling_and_a_refusal_is_noted_once() {
 }
 
 #[test]
-fn each_consumer_names_itself_in_its_refusals() {
+fn a_pool_full_error_names_the_kind_of_consumer_that_was_refused() {
     let pool = pool();
     for consumer in Consumer::ALL {
         let error = pool.account_of(consumer).check_lasting(pool.ceiling() + 1).unwrap_err();

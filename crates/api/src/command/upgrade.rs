@@ -41,7 +41,7 @@ mod tests {
     use crate::command::lookup;
 
     #[test]
-    fn documents_and_their_acl_rules_wait_for_format_5() {
+    fn json_commands_and_their_acl_rules_are_refused_before_cluster_format_5() {
         for (line, refused) in [
             ("JSON.GET,k", Some("json.get")),
             ("RESTORE-PIECE,k,0,REPLACE,ReJSON-RL,x", Some("json.restore")),

@@ -157,7 +157,7 @@ mod tests {
     use crate::status::MemberStatus;
 
     #[test]
-    fn a_replica_has_22_series_a_leader_two_more_per_member_and_a_remote_shard_one() {
+    fn a_shard_exports_22_series_plus_2_per_member_on_its_leader_and_1_if_remote() {
         for (role, each) in [(Role::Follower, 22), (Role::Leader, 22 + 2 * MEMBERS_MAX)] {
             let members = vec![MemberStatus { matched: 1, ..MemberStatus::default() }; MEMBERS_MAX];
             let member = Status { role, members, ..Status::default() };
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn led_writes_count_only_shards_that_the_node_leads_and_already_hosted() {
+    fn led_writes_sums_only_shards_led_now_and_hosted_at_the_previous_sample() {
         let figures = |members: &[(Role, u64)]| {
             let shard = |(at, &(role, writes))| {
                 ShardStatus::of_member(ShardId(at), Status { role, writes, ..Status::default() })

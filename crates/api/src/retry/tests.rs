@@ -12,7 +12,7 @@ const OPERATIONS: [RequestKind; 3] =
     [RequestKind::Read, RequestKind::IdempotentWrite, RequestKind::Write];
 
 #[test]
-fn the_decision_depends_on_the_failure_the_operation_and_the_purpose() {
+fn retrying_depends_on_the_error_the_operation_and_whether_it_is_an_undo() {
     // The columns are the `OPERATIONS`: first for a client, and then for an undo.
     let table = [
         (Error::not_applied("no leader is known"), [true, true, true], [true, true, true]),

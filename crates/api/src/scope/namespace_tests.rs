@@ -83,7 +83,7 @@ fn a_script_is_aborted_when_it_leaves_its_namespace_but_not_when_it_leaves_its_s
 }
 
 #[test]
-fn the_shard_checks_the_keys_of_a_sort_pattern_that_can_stay_in_a_whole_namespace() {
+fn sort_patterns_that_may_stay_within_one_shard_are_left_for_that_shard_to_check() {
     let map = history().pop().unwrap();
     for (line, is_left_to_shard) in [
         ("SORT a BY *->field", true),
@@ -108,7 +108,7 @@ fn the_shard_checks_the_keys_of_a_sort_pattern_that_can_stay_in_a_whole_namespac
 }
 
 #[test]
-fn a_namespace_must_come_from_one_shard_that_keeps_some_keys() {
+fn a_new_namespace_must_be_split_from_one_shard_and_leave_that_shard_some_keys() {
     let map = history().pop().unwrap();
     for (prefixes, why) in [
         (&["c:pages:"][..], "already spread over 2 shards"),

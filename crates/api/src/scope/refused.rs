@@ -93,7 +93,7 @@ mod tests {
     use crate::{OwnedArgs, command};
 
     #[test]
-    fn a_command_that_may_refuse_rules_out_is_never_refused() {
+    fn no_command_is_refused_when_may_refuse_returns_false() {
         for words in
             [["a", "b", "c", "d", "e"], ["0", "1", "BY", "*", "b"], ["a", "BY", "*", "b", "c"]]
         {

@@ -46,7 +46,7 @@ fn the_keys_of_a_command_that_can_be_divided_are_its_first_arguments() {
 }
 
 #[test]
-fn the_routing_of_a_command_determines_the_decision() {
+fn commands_are_routed_to_one_shard_divided_broadcast_or_refused() {
     let caches = PrefixSet::new([(Prefix::new(0, "c").unwrap(), ())]).unwrap();
     for (line, expected) in [
         ("MGET a {a}1", RoutingDecision::One(Scope::slot(15_495).into())),
@@ -69,7 +69,7 @@ fn the_routing_of_a_command_determines_the_decision() {
 }
 
 #[test]
-fn a_watch_in_another_slot_depends_on_the_map_and_so_counts_as_refused() {
+fn a_transaction_that_watches_a_key_in_another_slot_may_be_refused() {
     let watches = vec![Watch { db: 0, key: "b".into(), revision: 0, seen: 0 }];
     let transaction = Transaction { watches, calls: vec![call(0, "SET a 1")], idempotency: None };
     let decision =

@@ -23,7 +23,7 @@ fn an_invalidation_waits_for_earlier_reads_and_not_for_later_ones() {
 }
 
 #[test]
-fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_in_progress() {
+fn a_full_invalidation_is_sent_at_once_and_again_after_a_concurrent_read_ends() {
     let queue = Invalidations::new(&Pool::default());
     queue.push(Invalidation::All);
     assert_eq!(taken(&queue), [Invalidation::All]);

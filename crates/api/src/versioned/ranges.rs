@@ -90,7 +90,7 @@ mod tests {
 
     /// Checks the union of every pair of ranges over a few keys against every range.
     #[test]
-    fn a_range_is_covered_exactly_if_each_of_its_keys_is_in_a_part() {
+    fn a_range_set_covers_a_range_exactly_if_it_contains_every_key_of_that_range() {
         let names = ["a", "a\0", "b", "b/", "c"];
         let ends = names.into_iter().chain(["", "\0"]);
         let range = |key: &'static str, end: &'static str| KeyRange {

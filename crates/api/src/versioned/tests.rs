@@ -104,7 +104,7 @@ fn a_node_admits_the_transactions_that_its_setting_and_the_cluster_format_allow(
 }
 
 #[test]
-fn a_prefix_ends_after_its_last_key() {
+fn the_range_end_of_a_prefix_is_the_first_key_after_all_keys_with_that_prefix() {
     let ends: [(&[u8], &[u8]); 3] = [(b"a/", b"a0"), (b"a\xff", b"b"), (b"\xff\xff", b"\0")];
     for (prefix, end) in ends {
         let range = KeyRange::prefix(prefix);

@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_cluster_that_serves_advises_to_empty_a_node_of_another_one() {
+    fn only_a_working_cluster_advises_wiping_a_node_that_belongs_to_another_cluster() {
         let recovered = met(&Report { cluster: "new".to_owned(), ..report() }, 0);
         let empties = |from: Report| {
             another_node(&from, &recovered).unwrap().advice.contains("empty its data directory")
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_knows_no_members_yet_is_judged_by_its_own_report() {
+    fn doctor_still_gives_advice_for_a_node_with_an_empty_member_list() {
         let report = Report { members: Vec::new(), holds_expiry: true, ..report() };
         let findings = cluster(&report, &[]);
         assert_eq!(

@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_become_requests() {
+    fn member_subcommands_are_translated_to_http_requests() {
         let cases: [(&[&str], &str, &str); 8] = [
             (&["add", "h:1"], "POST /v1/cluster/members", r#"{"addr":"h:1","learner":false}"#),
             (

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_to_many_members_is_one_event() {
+    fn vote_requests_to_several_members_produce_one_candidate_event() {
         let request = |to: &str| Message {
             from: "n1".to_owned(),
             to: to.to_owned(),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_are_kept() {
+    fn the_history_keeps_only_the_newest_events_and_messages() {
         let mut history = History::default();
         let sample = Sample { messages: vec![Message::default()], ..Sample::default() };
         for number in 0..1000 {

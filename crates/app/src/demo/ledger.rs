@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn writing_stops_before_anything_is_deleted_unread() {
+    fn the_writer_pauses_when_too_many_acknowledged_writes_are_unverified() {
         let mut write_tracker = WriteTracker::new(5000);
         for _ in 0..2 * KEPT {
             write(&mut write_tracker, WriteOutcome::Acknowledged);

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_first_node_bootstraps_no_second_cluster() {
+    fn the_first_node_joins_instead_of_bootstrapping_if_only_other_nodes_have_data() {
         let dir = tempfile::tempdir().unwrap();
         DemoConfig::of(&layers(dir.path(), &[])).unwrap().prepare().unwrap();
         std::fs::create_dir(dir.path().join("n2")).unwrap();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_named_and_nothing_touched() {
+    fn a_port_in_use_is_reported_before_the_demo_directory_is_created() {
         let dir = tempfile::tempdir().unwrap();
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = taken.local_addr().unwrap().port().min(65_000).to_string();

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_are_reported() {
+    fn a_node_is_reported_only_when_its_role_or_reachability_changes() {
         let follower = NodeState::As("follower".to_owned());
         let leader = NodeState::As("leader".to_owned());
         let report = Report { term: 5, ..Report::default() };

@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_result_acknowledges_a_write() {
+    fn only_an_integer_reply_counts_as_an_acknowledged_write() {
         let error = |text: &str| outcome(Ok(Value::Error(text.to_owned())));
         assert_eq!(outcome(Ok(Value::Int(1))), WriteOutcome::Acknowledged);
         assert_eq!(error("UNKNOWN no majority has confirmed it"), WriteOutcome::Unknown);

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_cache_that_was_full_in_redis_may_lose_keys() {
+    fn loading_may_drop_keys_only_if_redis_was_a_full_cache_with_an_allkeys_policy() {
         for (policy, redis_mb, may_lose_keys) in [
             ("allkeys-lru", Some(199), true),
             ("allkeys-lfu", None, false),

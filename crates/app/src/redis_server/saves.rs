@@ -278,7 +278,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn saves_keep_each_foreign_file_once_and_an_incomplete_export_changes_nothing() {
+    fn saving_preserves_a_dump_from_another_server_and_a_failed_save_changes_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let files = DataFiles { dir: dir.path().to_owned(), ..DataFiles::default() };
         let read = |name: &str| fs::read_to_string(files.dir.join(name)).unwrap();

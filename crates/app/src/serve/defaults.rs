@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_can_have_no_others_bootstraps_a_cluster_unasked() {
+    fn a_node_bootstraps_by_default_only_if_no_setting_suggests_other_nodes() {
         assert!(bootstraps(&[], &[]));
         assert!(bootstraps(&[("id", "n1"), ("listen", "127.0.0.1:1"), ("engine", "disk")], &[]));
         assert!(!bootstraps(&[], &["QUORATE_JION".to_owned()]));

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_is_outside_then_fetches_a_snapshot_then_follows_then_has_a_vote() {
+    fn join_progress_goes_from_waiting_through_snapshot_and_log_to_done() {
         assert_eq!(stage_of(Role::Waiting, None, Wish::Vote), Stage::Outside);
         let arriving = Some((5, Some(9)));
         assert_eq!(stage_of(Role::Learner, arriving, Wish::Vote), Stage::Snapshot(5, Some(9)));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_replica_is_done_without_a_vote() {
+    fn the_join_of_a_permanent_learner_completes_without_promotion() {
         assert_eq!(
             stage_of(Role::Learner, Some((5, None)), Wish::StaysLearner),
             Stage::Snapshot(5, None)

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn values_become_what_a_flag_would_have() {
+    fn toml_values_are_converted_to_the_equivalent_flag_values() {
         let text = "id = \"n1\"\ntick-ms = 20\nbootstrap = true\njoin = [\"a:1\", \"b:2\"]\nhttp-host = \"x\"";
         let layer = layer(&[SERVE], "q.toml", text).unwrap();
         for (name, text) in [
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_that_only_looks_right_is_named() {
+    fn a_no_break_space_or_typographic_quote_is_named_in_the_parse_error() {
         let text = refusal("id = 'n1'\nengine =\u{a0}\"disk\"");
         assert!(text.contains("line 2 has a no-break space (U+00A0)"), "{text}");
         assert!(refusal("id = \u{201c}n1\u{201d}").contains("line 1 has a typographic quote"));

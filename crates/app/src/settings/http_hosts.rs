@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_that_requests_can_match_is_unchanged() {
+    fn a_valid_http_host_entry_is_left_unchanged() {
         for entry in ["*", "KV.example.", "kv_1:8080", "kv:", "17", "10.0.0.1", "::1", "[::1]:80"] {
             assert_eq!(host_name(entry), Some(entry));
         }

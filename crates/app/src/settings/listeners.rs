@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_is_one_listener() {
+    fn protocols_with_the_same_address_share_one_listener_unless_the_port_is_0() {
         let flags = [
             ("resp-listen", "127.0.0.1:1"),
             ("http-listen", "127.0.0.1:1"),
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn every_address_of_bind_is_exact_and_needs_protection() {
+    fn each_bind_address_is_used_exactly_as_given_and_checked_by_protected_mode() {
         let flags = [("resp-listen", "127.0.0.1:1"), (crate::settings::BIND, "127.0.0.1:1 [::]:1")];
         assert!(refusal(&flags).starts_with("bind is [::]:1: clients"));
         let listeners = check(&flags, OPEN).unwrap().listeners;
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn an_advertised_port_is_for_clients_and_for_peers_only_on_the_same_listener() {
+    fn the_advertised_port_does_not_apply_to_a_separate_peer_listener() {
         let flags = [("advertise", "node1:9000"), ("peer-listen", "127.0.0.1:7500")];
         let addresses = check(&flags, AuthConfig::default()).unwrap();
         assert_eq!(addresses.client_addr, "node1:9000");
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn names_for_http_are_a_list() {
+    fn http_host_accepts_a_comma_separated_list() {
         let addresses = check(&[("http-host", "kv.example, kv")], AuthConfig::default()).unwrap();
         assert_eq!(addresses.http_hosts, ["kv.example", "kv"]);
     }

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_that_mean_the_same_are_shown_alike() {
+    fn equivalent_setting_values_are_normalized_to_the_same_text() {
         for (name, texts, shown) in [
             ("max-memory", ["1024mb", "1 GiB"], "1gb"),
             ("backup-every", ["90m", "1.5h"], "1h30m"),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_times_of_redis_are_understood() {
+    fn redis_setting_names_are_accepted_and_durations_are_converted_to_redis_units() {
         assert_eq!(["maxmemory", "MAX_MEMORY"].map(name_of), ["max-memory", "max-memory"]);
         assert_eq!(for_config("timeout", "5m").unwrap(), "300");
         assert_eq!(for_config("slowlog-log-slower-than", "20ms").unwrap(), "20000");

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_value_holds_until_the_setting_is_changed_elsewhere() {
+    fn a_stored_value_overrides_the_startup_value_until_the_startup_value_changes() {
         let stored =
             Stored::default().with("max-memory", Some("8mb"), &base(&[("max-memory", "4mb")]));
         let same = base(&[("max-memory", "4096kb"), ("log-level", "debug")]);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_reads_back_and_a_damaged_one_is_named() {
+    fn stored_settings_round_trip_and_a_damaged_file_is_named_in_the_error() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Stored::read(dir.path()), Ok(Stored::default()));
         let stored = Stored::default().with("timeout", Some("60"), &base(&[]));

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_backup_settings_keeps_released_commands_on_the_local_node() {
+    fn a_config_file_with_only_backup_to_selects_the_local_node_except_for_backup_list() {
         let file = file::layer(&[SERVE], "backups.toml", "backup-to = '/backups'").unwrap();
         for table in [BACKUP_CREATE, IMPORT, STATUS] {
             assert!(selects_local_node(&file, table), "{}", table.name);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_key_is_shown_only_if_it_asks_for_one_and_its_name_is_for_its_own_address() {
+    fn the_cli_uses_the_node_certificate_only_for_mtls_and_its_name_only_at_its_address() {
         let text = "listen = 'h:1'\nadvertise = 'kv:9'\ntls-cert = 'c'\ntls-key = 'k'";
         assert_eq!(taken(text, None, Protocol::Resp), ["addr=h:1", "tls=true", "tls-name=kv"]);
         let mutual = format!("{text}\ntls-client-ca = 'a'");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_for_commands_has_the_names_of_their_flags() {
+    fn a_cli_config_file_uses_flag_names_for_address_and_tls_settings() {
         let text = "addr = ['a:1', 'b:2']\ntls = true\ntls-ca = 'a'\ntls-cert = 'c'\ntls-key = 'k'";
         assert_eq!(
             taken(text, None, Protocol::Http),

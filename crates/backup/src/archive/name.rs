@@ -60,7 +60,7 @@ mod tests {
     const NAME: &str = "archive-0a1b-00000000000000000012-7-20000228T235959.040Z.qar";
 
     #[test]
-    fn a_name_has_cluster_indexes_and_time_and_sorts_by_its_last_entry() {
+    fn an_archive_file_name_round_trips_and_sorts_by_its_last_log_index() {
         let end = RecoveryPoint { index: 12, at_ms: 951_782_399_040 };
         let run = EntryRange { cluster: "0a1b".to_owned(), first: 7, end };
         assert_eq!((of(&run).as_str(), parse(NAME).as_ref()), (NAME, Some(&run)));

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn divided_writes_are_recognized_in_every_database() {
+    fn logged_writes_that_may_span_several_raft_groups_are_classified() {
         let shard = Scope::Shard { slots: 9 };
         let broadcast = |name, subject| Some(MultiGroupWrite::Broadcast(name, subject));
         let index = WriteScope::Index(b"x".into());

@@ -88,7 +88,7 @@ fn upkeep_finds_the_oldest_backup_without_a_later_gap_and_removes_abandoned_uplo
 }
 
 #[test]
-fn a_restore_jumps_beyond_every_cluster_in_the_backup_location() {
+fn end_of_all_returns_the_highest_index_of_any_cluster_in_the_backup_location() {
     let (dir, place) = place(&[5], &[(2, 10)]);
     assert_eq!(end_of_all(&place).unwrap(), point(10));
     std::fs::write(dir.path().join(backup("bb", 70).to_string()), "").unwrap();
@@ -127,7 +127,7 @@ fn verification_counts_the_backups_after_the_end_of_the_archive() {
 }
 
 #[test]
-fn a_log_that_is_ahead_shows_in_the_end_of_the_archive_or_in_a_backup() {
+fn log_timestamps_ahead_of_the_wall_clock_are_detected_from_archive_or_backup() {
     let (dir, place, files) = real();
     let EntryRange { cluster, end, .. } = &files[1].0;
     let ahead = |now_ms| log_ahead_ms(&place, (cluster, end.at_ms), now_ms).unwrap();
@@ -173,7 +173,7 @@ fn a_damaged_ends_file_blocks_only_verification_and_a_restore_to_the_end() {
 }
 
 #[test]
-fn the_highest_watermark_stays_until_the_oldest_backup_contains_its_entry() {
+fn pruning_keeps_the_highest_watermark_until_the_oldest_backup_covers_its_index() {
     for (highest, remaining) in [(10, 0), (20, 20)] {
         let (dir, place) = place(&[10, 30], &[(2, 10)]);
         for index in [highest, 9, highest] {
@@ -186,7 +186,7 @@ fn the_highest_watermark_stays_until_the_oldest_backup_contains_its_entry() {
 }
 
 #[test]
-fn a_watermark_does_not_demand_a_file_that_still_has_its_temporary_name() {
+fn a_watermark_is_ignored_while_its_archive_file_is_still_a_partial_upload() {
     let (dir, place) = place(&[5], &[(2, 10)]);
     let partial = dir.path().join(name::partial(&run(11, 20), 1));
     std::fs::write(&partial, "").unwrap();
@@ -241,7 +241,7 @@ fn a_search_a_replay_and_a_restore_detect_the_loss_of_the_file_that_was_just_upl
 }
 
 #[test]
-fn an_idle_group_is_complete_until_its_scheduled_backup_but_not_until_a_manual_one() {
+fn only_a_scheduled_backup_extends_the_restorable_time_of_an_idle_raft_group() {
     let (dir, place, files) = real();
     for (_, file) in &files {
         place.remove(&file.name).unwrap();

@@ -165,7 +165,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_database_loses_its_keys_through_a_deletion_or_a_refilled_flush_but_not_a_swap() {
+    fn mass_deletion_or_a_flush_with_new_writes_counts_as_key_loss_but_swapdb_does_not() {
         let before = [shard(1, &[(0, 9000), (1, 10)])];
         assert_eq!(losses(&before, &[shard(1, &[(0, 9999), (1, 4)])]), [(1, 1, 6)]);
         assert_eq!(losses(&before, &[shard(1, &[(0, 9000), (16, 50)])]), [(1, 1, 10)]);
@@ -173,14 +173,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_refilled_flush_is_a_loss_in_a_database_with_its_own_shard() {
+    fn a_flush_with_new_writes_counts_as_key_loss_in_a_database_with_its_own_shard() {
         let default = shard(1, &[(0, 9000), (1, 0)]);
         let before = [default.clone(), shard(2, &[(0, 0), (1, 10)])];
         assert_eq!(losses(&before, &[default, shard(2, &[(0, 0), (16, 50)])]), [(2, 1, 10)]);
     }
 
     #[test]
-    fn a_split_is_no_loss_and_hides_no_flush() {
+    fn a_shard_split_does_not_count_as_key_loss_but_a_simultaneous_flush_does() {
         let before = [shard(1, &[(0, 90), (1, 10)])];
         let by_slots = [shard(1, &[(0, 20), (1, 10)]), shard(1, &[(0, 70), (1, 0)])];
         assert_eq!(losses(&before, &by_slots), []);

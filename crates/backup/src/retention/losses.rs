@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cache_that_is_flushed_regularly_keeps_few_backups_and_hides_no_smaller_loss() {
+    fn regular_cache_flushes_protect_few_backups_and_do_not_mask_a_smaller_key_loss() {
         let kept = protected(150, |hour| Ok(census(hour / 3, 5000, if hour > 90 { 0 } else { 9 })));
         assert!(kept.len() <= 8 * LOSSES_MAX && kept.contains(&90), "{kept:?}");
     }

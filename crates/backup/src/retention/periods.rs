@@ -134,7 +134,7 @@ mod tests {
     };
 
     #[test]
-    fn after_months_the_newest_backups_the_days_before_and_the_weeks_before_those_are_left() {
+    fn retention_keeps_the_newest_backups_then_daily_backups_then_weekly_backups() {
         // The days 195 and 202 are Sundays.
         let left = [(195, 23), (200, 23), (201, 23), (202, 23), (203, 9), (203, 10), (203, 11)];
         assert_eq!(run(USUAL, 0..203 * 24 + 12, |hour| hour), left);

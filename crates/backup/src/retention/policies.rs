@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_with_different_intervals_keep_the_longer_period_and_not_their_product() {
+    fn merging_retention_policies_keeps_the_larger_count_and_the_longer_time_span() {
         let hourly = Retention { count: 24, ..SHORT };
         let often = Retention { count: 720, every: Duration::from_mins(1), ..SHORT };
         assert_eq!(hourly.merge(often), Retention { every: Duration::from_mins(2), ..often });

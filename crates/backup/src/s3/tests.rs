@@ -147,7 +147,7 @@ fn content_has_a_checksum_and_only_new_objects_ask_for_encryption() {
 }
 
 #[test]
-fn a_completion_whose_answer_is_lost_counts_if_the_object_appears() {
+fn a_multipart_upload_with_a_lost_final_response_succeeds_if_the_object_exists() {
     let bytes = (8 << 20) + 1;
     let (gone, whole) = (error("NoSuchUpload"), format!("content-length: {bytes}\r\n\r\n"));
     let ending = [LOST, (404, ""), (404, &gone), (200, "other"), (404, &gone), (200, &whole)];
@@ -171,7 +171,7 @@ fn an_interrupted_download_resumes_and_rejects_a_wrong_range() {
 }
 
 #[test]
-fn the_time_and_the_region_of_a_refusal_go_into_later_signatures() {
+fn later_requests_are_signed_with_the_date_and_region_from_an_s3_error_response() {
     let late = format!("date: Sat, 01 Jan 2000 00:00:00 GMT\r\n\r\n{}", error("AccessDenied"));
     let elsewhere = "<Error><Region>eu-west-1</Region></Error>";
     let moved = "x-amz-bucket-region: eu-west-2\r\nlocation: http://localhost:1\r\n\r\n";
@@ -245,7 +245,7 @@ fn secrets_that_a_server_repeats_stay_out_of_the_error() {
 }
 
 #[test]
-fn a_listing_after_a_name_ends_early_only_if_the_server_sorts() {
+fn list_after_stops_paging_early_only_if_the_server_returns_sorted_names() {
     let page = |names: &[&str], is_truncated| {
         let item = |name| format!("<Contents><Key>p q/{name}</Key><Size>1</Size></Contents>");
         let items = String::from_iter(names.iter().map(item));

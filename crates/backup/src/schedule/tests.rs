@@ -20,7 +20,7 @@ fn the_archive_of_a_shard_that_still_reports_the_old_location_is_ignored() {
 }
 
 #[test]
-fn old_values_of_other_shards_block_writes_to_a_shard_that_the_node_leads() {
+fn memory_held_by_a_backup_blocks_writes_only_if_the_node_leads_a_shard() {
     let is_blocked = |role| {
         let member = Status { role, ..Status::default() };
         let shards = vec![ShardStatus::of_member(ShardId(1), member)];

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_makes_a_backup_due_only_when_the_archive_continues_after_it() {
+    fn an_archive_gap_triggers_a_backup_only_once_archiving_resumes_after_the_gap() {
         let is_due = |index, gap| {
             let end = Some(RecoveryPoint { index, at_ms: 0 });
             is_due_after_gap(&ArchiveStatus { end, gap, ..ArchiveStatus::default() })
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn only_other_members_wait_for_a_claim_to_expire() {
+    fn the_member_that_claimed_a_backup_starts_at_once_while_other_members_wait() {
         let maker = Some(BackupOwner { by: "n3".to_owned(), token: 3 });
         assert_eq!(waits(&History { maker, ..made_by("n3", 0) }), [16, 13, 0]);
     }

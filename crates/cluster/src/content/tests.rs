@@ -116,7 +116,7 @@ fn every_replicated_kind_of_content_has_a_stored_record() {
 }
 
 #[test]
-fn one_or_several_kinds_of_content_are_named_as_alternatives() {
+fn a_list_of_content_kinds_is_joined_with_commas_and_or() {
     assert_eq!(alternatives(|it| it == Content::Users), "users");
     let three = [Content::Quotas, Content::Keys(Kind::Zset), Content::Users];
     assert_eq!(alternatives(|it| three.contains(&it)), "sorted sets, users or quotas");

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_archive_has_a_finding_with_its_span_unless_an_alarm_says_more() {
+    fn doctor_reports_the_restorable_time_range_unless_an_archive_alarm_replaces_it() {
         let of_archive = |lines: &str| {
             let text = format!("raft_role:follower\nbackup_archive_lag_ms:0\n{lines}");
             let report = Report::parse(&text).unwrap();
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn unsafe_backups_are_wrong_and_settings_that_differ_get_advice() {
+    fn failed_or_overdue_backups_are_errors_and_differing_backup_settings_get_advice() {
         let good = "backup_destination:s3://b\nbackup_last_name:f\nbackup_last_by:n2\n\
                     backup_last_place:s3://b";
         let with = |line| format!("{good}\nbackup_{line}");

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loader_and_a_hung_reader_are_named_but_their_victim_is_not() {
+    fn doctor_blames_a_heavy_writer_and_a_hung_reader_but_not_the_user_they_delay() {
         assert_eq!(
             found(&[user("loader", 49, 2000, 1), user("hung", 0, 0, 58), user("shop", 1, 3000, 0)]),
             [
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hung_reader_is_named_although_it_is_paused_early() {
+    fn doctor_blames_a_hung_reader_that_holds_10_mib_but_not_a_reader_with_5_mib() {
         assert!(found(&[user("hung", 0, 0, 10)]).concat().starts_with("user hung holds 10 MiB"));
         assert!(found(&[user("reader", 0, 0, 5)]).is_empty());
     }
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_quotes_any_name() {
+    fn the_suggested_command_to_disable_a_user_quotes_any_user_name() {
         for (label, command) in [
             ("shop", "`quorate user change shop --enabled=false --disconnect`"),
             (r"a\x27b", r"`quorate user change $'a\x27b' --enabled=false --disconnect`"),

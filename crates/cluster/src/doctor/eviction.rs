@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn workers_beside_eviction_get_advice_until_there_is_a_cache_list() {
+    fn doctor_warns_of_eviction_with_blocked_clients_unless_cache_prefixes_are_listed() {
         for (lines, is_advised) in [
             ("can_evict:1\nblocked_clients:2", true),
             ("can_evict:1\nblocked_clients:2\nhas_cache_list:1", false),

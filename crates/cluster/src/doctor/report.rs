@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_member_that_names_a_full_buffer_overrides_the_other_reports() {
+    fn of_several_buffers_full_alarms_the_one_that_names_the_consumer_is_reported() {
         let report = |text: &str| {
             let alarm = |kind: &str| ReportedAlarm {
                 kind: kind.to_owned(),

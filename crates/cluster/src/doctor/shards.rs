@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn leadership_on_the_node_of_the_clients_needs_no_advice() {
+    fn uneven_shard_leadership_gets_no_advice_if_leaders_are_where_clients_connect() {
         for (last, state) in [("n1", Severity::Well), ("n2", Severity::Advice)] {
             let last = format!("shard2_client_node:{last}");
             let from = report(&["shard2_leader:1", "shard1_client_node:n1", &last]);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cause_is_found_once_with_its_shards() {
+    fn doctor_reports_each_shard_problem_once_and_lists_the_affected_shards() {
         let silent = "node=3,id=n3,voter=1,alive=0,silent_ms=9";
         let [root, first, second] =
             ["", "shard1_", "shard2_"].map(|it| format!("{it}member3:{silent}"));

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_is_told_if_it_cannot_hold_all_shards() {
+    fn doctor_warns_if_a_learner_cannot_hold_all_shards() {
         let found = |id: &str, limit: u64, shards: u16, more: &str| {
             let lines = ["raft_role:learner", "placement:a", "data_bytes:100", more];
             let shard = |at| String::from_iter(lines.map(|line| format!("shard{at}_{line}\n")));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_split_that_waits_is_found_although_there_is_no_shard() {
+    fn doctor_reports_a_blocked_first_split_before_any_shard_exists() {
         assert_eq!(found("xxx", &[], ""), [""; 0]);
         assert_eq!(found("xxx", &[], "layout_change0:a\nlayout_obstacle0:why"), ["advice why"]);
     }

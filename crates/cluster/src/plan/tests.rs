@@ -125,7 +125,7 @@ fn the_keys_that_one_connection_writes_stay_together_except_for_a_listed_cache()
 }
 
 #[test]
-fn a_check_reports_a_connection_that_writes_on_both_sides() {
+fn checking_a_split_reports_a_connection_that_would_write_to_both_shards() {
     let apart = ["SET a:1 1", "GET b", "SET a:2 1", "reconnect", "SET b 1"];
     assert!(check(ALL, &apart).divided_writer.is_none());
     let example = check(ALL, &["SET a:1 1", "SET b 1"]).divided_writer.unwrap();
@@ -143,7 +143,7 @@ fn a_split_is_proposed_only_if_both_sides_are_busy() {
 }
 
 #[test]
-fn a_plan_has_no_more_shards_than_cores_or_than_a_cache_keeps_busy() {
+fn the_planned_shard_count_is_limited_by_cpu_cores_and_by_the_request_rate() {
     let applications = [("GET a:1", 1002), ("GET b:1", 1001), ("GET c:1", 1000)];
     assert_eq!(plan_under_load(1, &applications), "");
     assert_eq!(plan_under_load(2, &applications), "quorate shard split --prefix a:");
@@ -161,7 +161,7 @@ fn the_summary_of_version_0_5_is_readable() {
 }
 
 #[test]
-fn reads_join_prefixes_only_if_they_need_one_shard() {
+fn prefixes_stay_in_one_shard_only_if_a_request_needs_them_together() {
     let divided = ["MGET a:1 b:1", "EXISTS a:1 b:1", "SCAN 0", "FLUSHDB"];
     assert_eq!(plan(&divided), "quorate shard split --prefix a:, quorate shard split --prefix b:");
     for line in ["RENAME a:1 b:1", "WATCH a:1; GET b:1", "EVAL s 1 a:1 -> KEYS b:*"] {
@@ -195,7 +195,7 @@ fn keys_that_are_already_spread_get_no_command() {
 }
 
 #[test]
-fn ids_do_not_overflow_the_table_and_an_overflow_leaves_only_databases() {
+fn ids_in_keys_are_not_prefixes_and_too_many_prefixes_leave_only_database_splits() {
     for (pattern, expected) in [
         (
             "GET session:#",
@@ -214,12 +214,12 @@ fn ids_do_not_overflow_the_table_and_an_overflow_leaves_only_databases() {
 }
 
 #[test]
-fn prefixes_stay_text_in_a_shell() {
+fn prefixes_are_shell_quoted_in_suggested_commands() {
     assert_eq!(plan(&["GET -$a'b:1", "GET \x1b\n:1"]), r"quorate shard split --prefix='-$a'\''b:'");
 }
 
 #[test]
-fn a_broken_script_names_its_client_on_another_node_if_the_user_may_see_clients() {
+fn a_script_that_a_split_would_break_is_reported_with_its_client_if_permitted() {
     let hidden = Visibility { clients: false, users: false };
     for (visibility, client) in [(ALL, "h:1 name=web user=ann library=py"), (hidden, "?:0")] {
         let broken = check(visibility, &["MGET a:1 b", "EVAL s 1 a:1 -> GET b"]).broken_requests();

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_an_unknown_term_may_be_what_another_voter_has_at_its_index() {
+    fn a_possibly_lost_entry_stays_in_doubt_if_another_voter_may_have_it_in_an_old_term() {
         let mut guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(4) }));
         guard.report(NodeId(2), (Term(2), Index(12)));
         assert!(!guard.settle((Term(2), Index(9)), Some(&[NodeId(2)])), "it may be of term 2");
@@ -216,7 +216,7 @@ mod tests {
     /// many as missing, so the leader's log seemed to end before the lost entries, although it had
     /// them all.
     #[test]
-    fn a_log_that_ends_between_ours_and_the_possibly_lost_entry_does_not_dismiss_it() {
+    fn a_possibly_lost_entry_stays_in_doubt_while_another_voter_has_a_longer_log() {
         let mut guard = guard(Some(PossiblyLostEntry { index: Index(11), term: Term(3) }));
         guard.report(NodeId(2), (Term(3), Index(10)));
         assert!(!guard.settle((Term(3), Index(9)), Some(&[NodeId(2)])));

@@ -107,7 +107,7 @@ fn a_member_asks_for_votes_one_timeout_after_its_process_began_and_not_after_its
 }
 
 #[test]
-fn a_member_that_has_heard_of_a_leader_while_it_read_its_log_keeps_its_promise_to_it() {
+fn a_heartbeat_received_during_log_replay_restarts_the_election_timeout() {
     let pace = Pace::default();
     for seed in 0..40 {
         let group = &mut started(seed, pace.tick * 50);
@@ -128,7 +128,7 @@ fn a_member_that_has_heard_of_a_leader_while_it_read_its_log_keeps_its_promise_t
 /// A log write with two membership changes was torn after the second change. The commit index is
 /// written last, so recovery finds the old commit index.
 #[test]
-fn a_member_that_has_two_changes_in_its_log_goes_by_the_first_whatever_commit_index_it_remembers() {
+fn a_second_membership_change_in_the_log_implies_that_the_first_is_committed() {
     let promote = |index: u64, node: u64| {
         let steps = vec![MemberChange::Promote(NodeId(node))];
         let data = ConfigurationChange { steps, context: b"context".as_slice().into() }.encode();
@@ -235,7 +235,7 @@ fn offering_a_snapshot_reports_whether_it_will_be_installed() {
 }
 
 #[test]
-fn a_request_for_a_snapshot_ends_when_one_is_made_and_comes_again_if_that_does_not_suit() {
+fn a_new_snapshot_is_requested_only_if_the_last_one_omits_the_recipient() {
     let mut group = started(1, Duration::ZERO);
     let is_refused = |group: &Group, to| raft::Storage::snapshot(group.raw.store(), 0, to).is_err();
     let voters = (1..=3).map(NodeId).collect();
@@ -303,7 +303,7 @@ fn the_leaders_own_write_is_urgent_once_a_follower_has_acknowledged_the_entry() 
 }
 
 #[test]
-fn only_appends_to_the_follower_that_answered_last_may_wait() {
+fn only_appends_to_the_slowest_follower_may_be_delayed() {
     let mut group = elected();
     let round = |group: &mut Group, answering: &[u64]| {
         for from in answering {
@@ -335,7 +335,7 @@ fn a_newly_elected_leader_considers_no_member_unreachable() {
 }
 
 #[test]
-fn the_log_is_not_cut_beyond_what_was_handed_out() {
+fn log_compaction_never_removes_unapplied_entries() {
     let mut group = started(1, Duration::ZERO);
     group.compact(Index(1)).unwrap();
     replay(&mut group);
@@ -363,7 +363,7 @@ fn old_entries_are_read_only_for_a_follower_whose_link_has_space() {
 }
 
 #[test]
-fn a_grant_does_not_make_the_write_path_disagree_with_the_health_check_about_a_full_disk() {
+fn reserving_log_space_for_proposals_does_not_make_the_disk_count_as_full() {
     let mut fixture = Fixture::new();
     fixture.config.segment_bytes = 64 * 1024;
     let group = started_in(&fixture, NodeId(1), 1, Duration::ZERO);

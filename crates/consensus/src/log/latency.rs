@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_has_stalled_is_not_trusted_until_that_is_forgotten() {
+    fn a_disk_does_not_count_as_fast_until_its_stall_leaves_the_sample_window() {
         let (mut latency, ms) = (RecentLatencies::default(), Duration::from_millis);
         let mut is_quick_after = |count, took| {
             (0..count).for_each(|_| latency.note(ms(took)));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_write_is_not_slow_lately_and_many_are() {
+    fn the_recent_median_latency_ignores_one_slow_write_but_reflects_many() {
         let mut latency = RecentLatencies::default();
         assert_eq!(latency.lately(), Duration::ZERO);
         (0..REMEMBERED).for_each(|_| latency.note(Duration::from_millis(1)));

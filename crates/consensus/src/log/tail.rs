@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_of_any_length_stand_one_behind_the_other() {
+    fn writes_of_any_length_are_contiguous_and_padded_to_a_whole_block() {
         let disk = MemoryDisk::new();
         disk.create_dir_all(Path::new("d")).unwrap();
         let file = disk.open(Path::new("d/log"), OpenMode::CreateNew).unwrap();

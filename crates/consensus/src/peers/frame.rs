@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn beats_between_frames_are_left_out() {
+    fn the_decoder_skips_heartbeats_between_frames() {
         let mut out = Vec::new();
         put_beat(&mut out, None);
         put_beat(&mut out, Some(27));
@@ -189,7 +189,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_come_back_however_they_are_cut(payloads: Vec<Vec<u8>>, step in 1..50_usize) {
+        fn frames_survive_any_split_of_the_stream(payloads: Vec<Vec<u8>>, step in 1..50_usize) {
             let mut wire = Vec::new();
             for payload in &payloads {
                 prop_assert!(put(&mut wire, FrameKind::Snapshot, |out| out.extend_from_slice(payload)));

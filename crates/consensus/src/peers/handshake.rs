@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_word_of_a_take_over_names_both_clusters() {
+    fn a_takeover_hello_encodes_the_old_and_the_new_cluster_id() {
         let nonce = Nonce::of(hello().info.run, [0; 4]);
         let purpose = ConnectionPurpose::TakenOver { old: ClusterId(5), by: ClusterId(9) };
         let said = Hello { purpose, ..hello() };
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_later_versions_say_beyond_this_one_is_left_out() {
+    fn extra_handshake_fields_from_later_versions_are_ignored() {
         let more = b"\x07a field\xff\x01 and another one";
         let nonce = Nonce::of(hello().info.run, [0; 4]);
         let said = [&hello().encode(&nonce), &more[..]].concat();

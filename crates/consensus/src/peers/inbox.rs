@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_pieces_count_until_they_are_processed_and_block_no_other_traffic() {
+    fn unwritten_snapshot_chunks_block_further_chunks_but_not_raft_messages() {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
         let mut is_open = |traffic_kind| inbox.poll_space(traffic_kind, &mut cx).is_ready();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_whose_frames_are_not_taken_waits() {
+    fn a_full_inbox_blocks_peer_connections_until_a_frame_is_consumed() {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
         inbox.push(frame(FrameKind::Raft, WAITING_BYTES_MAX + 1));

@@ -150,7 +150,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_a_node_with_the_secret_recognizes_an_offer() {
+    fn only_a_node_with_the_cluster_secret_recognizes_an_encryption_offer() {
         let (ours, nonce) = (secret(b"s3cret"), Nonce::of(7, [1, 2, 3, 4]));
         let hello = nonce.offering(&ours, b"");
         assert_eq!(hello.run(), 7);
@@ -167,7 +167,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_without_a_secret_or_a_cipher_makes_no_offer() {
+    fn a_node_without_a_secret_or_a_cipher_does_not_offer_encryption() {
         let nonce = Nonce::of(0, [1, 2, 3, 4]);
         assert_eq!((nonce.run(), nonce.offering(&Secret::new(b"s3cret"), b"")), (1, nonce));
         assert_eq!(nonce.offering(&secret(b" \n"), b""), nonce);

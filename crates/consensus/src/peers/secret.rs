@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_holds_for_its_secret_side_and_words_only() {
+    fn a_proof_verifies_only_with_the_same_secret_handshake_role_and_messages() {
         let secret = Secret::new(b" s3cret\n");
         let proof = secret.prove(DIALLER, &[b"a", b"bc"]);
         assert!(Secret::new(b"s3cret").verify(DIALLER, &[b"a", b"bc"], &proof));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_makes_another_spelling_and_no_other_secret() {
+    fn the_alternative_spelling_of_a_secret_adds_or_removes_the_byte_order_mark() {
         let (plain, marked) = (Secret::new(b"s3cret"), Secret::new(b"\xef\xbb\xbfs3cret\r\n"));
         assert_eq!(
             (plain.other_spelling().bytes, marked.other_spelling().bytes),

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn its_bytes_are_fixed_and_come_back() {
+    fn a_sharding_role_has_a_stable_encoding_and_round_trips() {
         let cases =
             [(NodeShardingRole::None, &[][..]), (ROOT_OF_4, &[1, 4]), (shard(3, 9), &[2, 3, 9])];
         let split = NodeShardingRole::Split { parent: 0, root: ClusterId(9), number: 5 };

@@ -191,7 +191,7 @@ fn members_encrypt_if_only_one_of_their_secret_files_has_a_byte_order_mark() {
 }
 
 #[test]
-fn another_secret_is_reported_as_such_whether_or_not_the_members_can_encrypt() {
+fn a_cluster_secret_mismatch_is_reported_with_or_without_encryption() {
     let other = |encrypts: bool| {
         let secret = Secret::new(b"what others know");
         let stub = StubCipher { connection: 1, is_required: false };
@@ -212,7 +212,7 @@ fn an_attacker_between_two_tls_connections_is_detected() {
 }
 
 #[test]
-fn an_attacker_who_removes_an_offer_gets_no_plain_connection() {
+fn tampering_with_the_encryption_offer_fails_the_handshake() {
     assert!(meet(encrypting(1), encrypting(1), Some(|_| ())).unwrap().is_encrypted);
     let changes: [fn(&mut [Vec<u8>; 2]); 2] = [
         |said| *said[0].last_mut().unwrap() ^= 1,
@@ -241,7 +241,7 @@ fn a_node_that_requires_certificates_refuses_members_that_cannot_encrypt() {
 }
 
 #[test]
-fn a_frame_that_arrives_on_a_replaced_connection_does_not_follow_those_of_the_new_one() {
+fn late_frames_on_a_replaced_connection_are_discarded() {
     Executor::new().unwrap().run(async {
         let (env, network, inbox) = (env(), Network::new(), Inbox::default());
         let mut listener = network.host("acceptor").listen("acceptor:1").unwrap();
@@ -342,14 +342,14 @@ fn a_handshake_with_a_password_shows_no_id_of_a_data_directory() {
 }
 
 #[test]
-fn a_node_with_a_password_sends_nothing_to_another_member_than_the_one_it_has_called() {
+fn a_password_handshake_fails_if_an_unexpected_member_accepts_the_connection() {
     let secret = || with_passwords(&["a"]);
     let refusal = meet_with(link_to(6, 5), secret(), secret(), None).unwrap_err();
     assert_eq!(refusal.to_string(), passwords::UNKNOWN_ACCEPTOR);
 }
 
 #[test]
-fn a_node_with_a_password_calls_without_a_key_only_while_an_old_member_is_connected() {
+fn a_node_tries_a_passwordless_handshake_only_while_a_0_6_0_member_is_connected() {
     let secret = with_passwords(&["a"]);
     let is_keyless = || {
         let credentials = passwords::Credential::for_dialler(&secret, &link_to(7, 9));

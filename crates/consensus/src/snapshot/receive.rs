@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_transfer_without_a_gap_or_a_failure_arrives() {
+    fn a_snapshot_transfer_completes_only_if_no_chunk_is_missing_or_rejected() {
         let whole = Ok("abc".to_owned());
         assert_eq!(arrived(&[(1, 0, "a"), (1, 2, "c")]), []);
         assert_eq!(arrived(&[(1, 0, "a"), (1, 1, "!"), (1, 2, "c")]), [Err(())]);

@@ -46,7 +46,7 @@ fn indexes(entries: &[Entry]) -> Vec<u64> {
 }
 
 #[test]
-fn a_restart_keeps_no_more_in_memory_than_it_may() {
+fn a_restart_loads_only_the_newest_entries_that_fit_the_memory_limit() {
     let mut tail = tail(0);
     tail.load(Index(0)).unwrap();
     assert_eq!(tail.bytes, LIMIT_BYTES);
@@ -84,7 +84,7 @@ fn all_entries_come_in_order_for_applying() {
 
 /// A member whose log recovery truncated needs these pending promotions to decide how it may vote.
 #[test]
-fn a_change_that_is_not_in_memory_is_known_until_it_is_applied_or_replaced() {
+fn a_pending_promotion_outside_the_cache_is_tracked_until_applied_or_overwritten() {
     let mut tail = tail(30);
     tail.load(Index(20)).unwrap();
     assert!(tail.front() > 30);

@@ -55,7 +55,7 @@ fn lines_wait_while_the_directory_is_gone() {
 }
 
 #[test]
-fn an_abandoned_request_gets_its_line_even_after_a_cut_one() {
+fn an_abandoned_request_is_logged_as_unknown_even_after_a_truncated_line() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a");
     fs::write(&path, "{\"time\":\"20").unwrap();

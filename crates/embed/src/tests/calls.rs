@@ -164,7 +164,7 @@ fn a_transaction_is_done_as_a_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_watched_key_that_came_and_went_aborts() {
+fn a_transaction_aborts_if_a_watched_key_was_created_and_deleted() {
     run(async {
         let node = alone().await;
         let store = node.store();
@@ -200,7 +200,7 @@ fn databases_and_consistencies_are_chosen_per_handle() {
 }
 
 #[test]
-fn a_command_that_waits_does_so_for_longer_than_other_calls_may_take() {
+fn blpop_and_xread_can_block_for_longer_than_the_request_timeout() {
     let node = crate::Builder::new("n1").in_memory().start_blocking().unwrap();
     let store = node.store();
     let hasty = store.as_async().timeout(Duration::from_secs(1)).blocking();

@@ -38,7 +38,7 @@ fn a_message_reaches_subscribers_of_every_node_in_order() {
 }
 
 #[test]
-fn a_subscription_that_is_dropped_counts_no_more_and_one_of_a_node_that_ended_says_so() {
+fn a_subscription_unsubscribes_when_dropped_and_fails_when_its_node_stops() {
     run(async {
         let node = alone().await;
         let store = node.store();

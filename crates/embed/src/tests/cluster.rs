@@ -78,7 +78,7 @@ fn a_leader_that_is_shut_down_hands_over() {
 }
 
 #[test]
-fn nodes_of_a_cluster_may_differ_from_the_usual() {
+fn start_with_applies_a_custom_memory_limit_to_the_node() {
     run(async {
         let start = Cluster::start_with(1, |builder| {
             builder.configure(|config| config.node.max_memory_bytes = 1 << 20)
@@ -98,7 +98,7 @@ fn nodes_of_a_cluster_may_differ_from_the_usual() {
 }
 
 #[test]
-fn a_flushed_database_refuses_no_write() {
+fn flushall_at_the_memory_limit_lets_the_next_write_succeed() {
     run(async {
         let start = Cluster::start_with(1, |builder| {
             builder.configure(|config| config.node.max_memory_bytes = 4 << 20)

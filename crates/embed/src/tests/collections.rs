@@ -65,7 +65,7 @@ fn a_blocking_pop_waits_for_an_element_but_not_with_a_zero_timeout() {
 }
 
 #[test]
-fn an_element_returns_if_the_future_of_its_pop_is_dropped() {
+fn dropping_a_blpop_future_puts_the_popped_element_back_in_the_list() {
     run(async {
         let node = alone().await;
         let store = node.store();

@@ -8,7 +8,7 @@ use crate::testkit::Cluster;
 use crate::{Builder, Consistency, ErrorKind, OpenError, Transaction};
 
 #[test]
-fn a_call_that_breaks_a_rule_goes_nowhere() {
+fn invalid_calls_are_rejected_without_appending_to_the_log() {
     run(async {
         let node = alone().await;
         let store = node.store();
@@ -105,7 +105,7 @@ fn the_only_voter_explains_why_it_cannot_transfer_leadership() {
 }
 
 #[test]
-fn a_wait_for_what_does_not_come_ends_with_the_timeout() {
+fn wait_until_times_out_if_its_condition_never_holds() {
     run(async {
         let node = alone().await;
         let store = node.store().timeout(Duration::from_millis(20));
@@ -148,7 +148,7 @@ fn a_node_that_can_not_start_says_why_and_leaves_nothing() {
 }
 
 #[test]
-fn what_the_binary_refuses_to_run_is_refused_here_too() {
+fn the_builder_rejects_invalid_names_bad_addresses_and_unprotected_listeners() {
     run(async {
         let long = "n".repeat(65);
         for name in ["", "a b", "n/1", &long] {

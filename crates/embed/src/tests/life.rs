@@ -30,7 +30,7 @@ fn a_directory_resumes_after_a_shutdown_and_after_a_crash() {
 }
 
 #[test]
-fn memory_that_the_caller_holds_resumes_and_other_memory_does_not() {
+fn a_node_restarted_on_the_same_memory_disk_keeps_its_data() {
     run(async {
         let disk = MemoryDisk::new();
         let node = Builder::new("n1").memory(&disk).start().await.unwrap();
@@ -144,7 +144,7 @@ fn an_async_task_can_make_many_blocking_calls_without_yielding() {
 }
 
 #[test]
-fn a_call_that_is_given_up_does_no_harm() {
+fn a_node_keeps_serving_after_calls_are_cancelled_in_flight() {
     run(async {
         let node = alone().await;
         let store = node.store();
@@ -228,7 +228,7 @@ fn stopped_completes_with_the_cause_when_the_node_is_removed() {
 }
 
 #[test]
-fn a_node_on_disk_holds_more_than_its_cache_survives_a_crash_and_has_members_in_memory() {
+fn a_disk_engine_node_with_an_in_memory_peer_recovers_more_data_than_its_cache() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
         let network = Network::new();

@@ -43,7 +43,7 @@ fn a_node_is_started_as_a_learner_and_reads_what_was_written() {
 }
 
 #[test]
-fn a_call_about_a_member_returns_when_it_is_so() {
+fn add_promote_and_demote_return_only_after_the_membership_has_changed() {
     run(async {
         let network = Network::new();
         let n1 = first_node(&network).await;
@@ -65,7 +65,7 @@ fn a_call_about_a_member_returns_when_it_is_so() {
 }
 
 #[test]
-fn a_learner_that_is_there_takes_a_voters_place() {
+fn replace_member_replaces_a_voter_with_an_existing_learner() {
     run(async {
         let network = Network::new();
         let n1 = first_node(&network).await;
@@ -103,7 +103,7 @@ fn an_empty_node_replaces_the_member_of_its_name_on_request_or_automatically() {
 }
 
 #[test]
-fn a_voter_takes_nobodys_place_and_is_made_no_learner_by_adding_it_and_that_is_said() {
+fn an_existing_voter_is_rejected_as_a_replacement_or_as_a_new_learner() {
     run(async {
         let network = Network::new();
         let n1 = first_node(&network).await;
@@ -155,7 +155,7 @@ fn a_permanently_rejected_node_stops_immediately_and_reports_why() {
 }
 
 #[test]
-fn a_fourth_instance_has_no_vote_so_that_it_can_end_and_return() {
+fn a_node_beyond_bootstrap_expect_joins_as_a_non_voter_and_can_restart() {
     let (network, names) = (Network::new(), ["n1", "n2", "n3"]);
     let instance = |name| builder(&network, name).bootstrap_expect(3, names);
     let [n1, _n2, n3] = std::thread::scope(|scope| {
@@ -175,7 +175,7 @@ fn a_fourth_instance_has_no_vote_so_that_it_can_end_and_return() {
 }
 
 #[test]
-fn a_fourth_instance_gives_its_vote_back_in_a_cluster_without_a_policy() {
+fn a_node_beyond_bootstrap_expect_becomes_a_spare_without_a_member_policy() {
     run(async {
         let network = Network::new();
         let _n1 = first_node(&network).await;

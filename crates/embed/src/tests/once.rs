@@ -81,7 +81,7 @@ fn without_idempotency_keys_unknown_outcomes_are_reported_as_unknown() {
 }
 
 #[test]
-fn a_write_under_a_key_takes_effect_once_from_any_node() {
+fn a_write_with_an_idempotency_key_takes_effect_once_across_all_nodes() {
     run(async {
         let cluster = Cluster::start(3).await.unwrap();
         for name in ["n1", "n2", "n3"] {
@@ -132,7 +132,7 @@ fn a_repeated_swap_by_value_gets_the_first_ones_answer() {
 }
 
 #[test]
-fn a_swap_by_value_under_a_fresh_name_is_never_taken_for_another_request() {
+fn concurrent_compare_and_swaps_with_distinct_idempotency_keys_never_fail() {
     let cluster = run(Cluster::start(1)).unwrap();
     let store = cluster.store("n1").blocking();
     store.set("k", "0").unwrap();

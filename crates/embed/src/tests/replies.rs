@@ -24,7 +24,7 @@ fn replies_of_real_commands_convert_to_the_requested_types() {
 }
 
 #[test]
-fn a_mismatch_says_that_the_command_was_executed() {
+fn a_reply_conversion_error_says_that_the_command_was_executed() {
     let node = run(alone());
     let store = node.store().blocking();
     let error = store.query::<String>(["INCR", "n"]).unwrap_err();

@@ -251,7 +251,7 @@ fn a_request_that_may_have_crashed_the_leader_is_submitted_once() {
 }
 
 #[test]
-fn a_request_is_retried_after_every_other_rejection() {
+fn a_request_is_retried_after_loading_busy_moved_and_not_applied_errors() {
     for failure in [Error::loading(), Error::busy(), Error::moved(), Error::not_applied("other")] {
         assert_retried(&failure, |_| true);
     }
@@ -297,7 +297,7 @@ fn a_lock_is_retried_four_times_for_a_network_client_and_until_the_timeout_in_th
 }
 
 #[test]
-fn an_undelivered_element_returns_after_a_suspect_batch_but_not_after_an_unknown_outcome() {
+fn restoring_a_popped_element_is_retried_if_not_applied_but_not_if_unknown() {
     let submissions_after = |failure: Error| {
         let script =
             ScriptedFailures { failures: [failure.clone(), failure].into(), submissions: 0 };

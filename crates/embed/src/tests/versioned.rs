@@ -57,7 +57,7 @@ fn history_is_read_until_it_is_compacted() {
 }
 
 #[test]
-fn a_named_write_takes_effect_once_and_a_named_handle_can_lock() {
+fn a_handle_with_an_idempotency_key_applies_a_put_once_and_can_acquire_a_lock() {
     run(async {
         let node = alone().await;
         let keys = node.store().idempotency_key("once").versioned();
@@ -68,7 +68,7 @@ fn a_named_write_takes_effect_once_and_a_named_handle_can_lock() {
 }
 
 #[test]
-fn a_lease_outlives_one_that_is_not_renewed_and_ends_when_it_is_dropped() {
+fn a_lease_is_renewed_automatically_until_its_handle_is_dropped() {
     run(async {
         let node = alone().await;
         let keys = node.versioned();
@@ -123,7 +123,7 @@ fn a_waiter_retries_without_a_leader_until_the_timeout_of_its_handle() {
 }
 
 #[test]
-fn waiters_come_in_order_and_those_that_are_dropped_or_revoked_are_passed_over() {
+fn a_released_lock_passes_to_the_next_waiter_that_was_not_dropped_or_revoked() {
     run(async {
         let node = alone().await;
         let keys = node.versioned();
@@ -154,7 +154,7 @@ fn waiters_come_in_order_and_those_that_are_dropped_or_revoked_are_passed_over()
 }
 
 #[test]
-fn a_claim_that_times_out_leaves_no_key() {
+fn a_try_lock_that_times_out_leaves_no_key() {
     run(async {
         let node = alone().await;
         let keys = node.versioned();

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_known_until_it_is_forgotten() {
+    fn a_put_updates_or_invalidates_a_cached_record_but_never_adds_one() {
         let mut cache = RecordCache::new(1024 * 1024);
         let value = Bytes::from_static(b"value");
         put(&mut cache, b"k", &value);

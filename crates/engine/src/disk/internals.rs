@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn no_other_module_uses_what_the_tree_does_not_document() {
+    fn only_the_internals_module_uses_undocumented_lsm_tree_apis() {
         assert!(check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")) > 0);
     }
 }

@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_lasts_from_the_end_of_its_batch_until_the_key_changes() {
+    fn setting_or_clearing_a_key_mark_takes_effect_when_the_batch_ends() {
         let mut keys = PresenceTable::new(64 * 1024);
         keys.change(&key(1));
         keys.mark(&key(1));
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_belongs_to_the_put_before_it_and_to_no_earlier_one() {
+    fn marking_a_key_does_not_mark_a_key_changed_earlier_in_the_batch() {
         let mut keys = PresenceTable::new(64 * 1024);
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn the_empty_key_is_never_known_and_marks_no_other() {
+    fn marking_the_empty_key_has_no_effect_on_any_key() {
         let mut keys = PresenceTable::new(64 * 1024);
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn an_absent_mark_lasts_until_the_key_is_put_or_deleted() {
+    fn a_key_stays_marked_as_absent_until_it_is_put_or_deleted() {
         let mut keys = PresenceTable::new(64 * 1024);
         for n in 1..=3 {
             keys.mark_absent(&key(n));
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_put_is_not_taken_for_a_second_one_because_the_key_was_looked_for() {
+    fn new_keys_first_marked_as_absent_do_not_evict_frequently_rewritten_keys() {
         let mut keys = PresenceTable::new(1);
         mark(&mut keys, (0..6).chain(0..6));
         for n in 10..100 {
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_counts_as_it_is_used() {
+    fn reported_memory_grows_with_the_number_of_marks_up_to_the_capacity() {
         let mut keys = PresenceTable::new(1 << 30);
         assert_eq!(keys.bytes(), 0);
         mark(&mut keys, 0..100);

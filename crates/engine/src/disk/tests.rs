@@ -53,19 +53,19 @@ fn fresh(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
 }
 
 #[test]
-fn the_contract_holds_with_the_work_done_at_once() {
+fn the_engine_contract_holds_when_background_work_runs_inline() {
     let mut dirs = TempEngines(Vec::new());
     suite::check(&mut || Box::new(ThreadedEngine::inline(fresh(dirs.next(), SMALL))));
 }
 
 #[test]
-fn the_contract_holds_with_the_work_done_by_threads() {
+fn the_engine_contract_holds_when_background_work_runs_on_threads() {
     let mut dirs = TempEngines(Vec::new());
     suite::check(&mut || Box::new(ThreadedEngine::threaded(fresh(dirs.next(), SMALL))));
 }
 
 #[test]
-fn the_contract_holds_while_a_state_is_filled() {
+fn the_engine_contract_holds_for_an_engine_that_is_being_restored() {
     let mut dirs = TempEngines(Vec::new());
     suite::check(&mut || Box::new(ThreadedEngine::inline(filling(dirs.next(), SMALL))));
 }

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn long_keys_stand_between_their_head_and_what_follows_it() {
+    fn an_encoded_long_key_sorts_between_its_prefix_and_the_next_prefix() {
         let head = vec![7; HEAD_BYTES];
         let long = [head.as_slice(), b"abc"].concat();
         let mut next = head.clone();

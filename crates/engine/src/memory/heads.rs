@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rank_is_that_of_comparing_whole_keys() {
+    fn searching_by_key_prefixes_finds_the_same_position_as_comparing_whole_keys() {
         ranks_are_those_of_comparing_whole_keys(&keys());
     }
 

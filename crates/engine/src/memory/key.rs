@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_a_probe_are_those_of_the_padded_key() {
+    fn a_search_key_yields_the_same_integers_as_the_zero_padded_key() {
         for len in 0..40 {
             let key: Vec<u8> = (1..).take(len).collect();
             assert_eq!(*SearchKey::new(&key).words(), words(&pad(&key)), "{len} bytes");

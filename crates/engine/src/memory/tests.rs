@@ -25,7 +25,7 @@ fn the_suite_for_reopening_accepts_an_engine_that_loses_nothing() {
 
 #[test]
 #[should_panic(expected = "after a crash")]
-fn the_suite_for_reopening_refuses_half_a_batch() {
+fn the_reopen_test_suite_fails_an_engine_that_recovers_a_partial_batch() {
     suite::check_reopen(&mut || Box::new(MemoryEngine::new()), &mut |mut engine| {
         let applied = engine.applied();
         engine.put(b"half", Bytes::new()).unwrap();
@@ -145,7 +145,7 @@ fn ascending_keys_fill_the_leaves() {
 }
 
 #[test]
-fn descending_keys_fill_the_leaves_also_after_others() {
+fn descending_inserts_fill_leaves_completely_even_in_a_non_empty_tree() {
     for others in [0, 5, 20_000_u64] {
         let mut tree = Tree::new(ReclaimQueue::new());
         for n in 0..others {
@@ -161,7 +161,7 @@ fn descending_keys_fill_the_leaves_also_after_others() {
 }
 
 #[test]
-fn ascending_keys_before_others_fill_the_leaves_too() {
+fn ascending_inserts_below_existing_keys_fill_leaves_almost_completely() {
     let mut tree = Tree::new(ReclaimQueue::new());
     for n in 0..20_000_u64 {
         tree.put(&(1 << 60 | scattered(n)).to_be_bytes(), NewValue::Copied(&value(n)));
@@ -175,13 +175,13 @@ fn ascending_keys_before_others_fill_the_leaves_too() {
 }
 
 #[test]
-fn scattered_keys_fill_two_thirds() {
+fn random_inserts_fill_leaves_to_at_least_60_percent() {
     let found = audit(&filled(50_000, scattered));
     assert!(found.leaves < 50_000 * 10 / (LEAF_MAX as u64 * 6), "{} leaves", found.leaves);
 }
 
 #[test]
-fn descending_keys_fill_half() {
+fn descending_inserts_fill_leaves_at_least_half() {
     let found = audit(&filled(20_000, |n| 1_000_000 - n));
     assert!(found.leaves <= 20_000 * 2 / LEAF_MAX as u64 + 4, "{} leaves", found.leaves);
 }
@@ -331,7 +331,7 @@ fn a_new_engine_frees_the_garbage_of_its_predecessor() {
 }
 
 #[test]
-fn a_large_value_counts_as_many_steps() {
+fn freeing_large_values_is_spread_over_many_maintenance_calls() {
     let mut engine = MemoryEngine::new();
     for n in 0..10_u32 {
         engine.put(&n.to_be_bytes(), Bytes::from(vec![1; 1 << 20])).unwrap();

@@ -61,7 +61,7 @@ fn a_line_that_is_not_whole_yet_is_waited_for() {
 }
 
 #[test]
-fn a_line_longer_than_the_bound_is_http_whatever_follows() {
+fn an_overlong_first_line_is_detected_as_http_only_if_it_starts_like_http() {
     let mut long = [b"GET /".as_slice(), &[b'a'; 9000]].concat();
     assert_eq!(decide(&long[..FIRST_LINE_BYTES_MAX - 1]), None);
     assert_eq!(decide(&long[..FIRST_LINE_BYTES_MAX]), Some(Protocol::Http));

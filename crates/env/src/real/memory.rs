@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_container_the_limit_is_at_the_base() {
+    fn in_a_container_the_limit_is_read_from_the_cgroup_root() {
         let root = root(&[
             MEMINFO,
             ("proc/self/cgroup", "0::/../../docker/feed\n"),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_has_a_tree_per_controller() {
+    fn the_cgroup_v1_limit_is_read_from_the_memory_controller_hierarchy() {
         let unlimited = "9223372036854771712\n";
         let root = root(&[
             MEMINFO,

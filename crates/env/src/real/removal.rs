@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_has_taken_an_hour_is_not_followed_by_a_rest() {
+    fn file_removal_stops_pausing_once_its_time_limit_is_exceeded() {
         let (short, hour) = (Duration::from_millis(1), Duration::from_secs(3600));
         assert_eq!(rest_after(short, short), short * REST_TIMES);
         assert_eq!(rest_after(hour, hour), Duration::ZERO);

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_that_gather_run_in_order_and_each_on_a_thread_of_its_own() {
+    fn allocation_heavy_jobs_run_in_order_and_each_on_a_new_thread() {
         let (lane, (done, all)) = (RealTasks::default().gathering_lane("gathers"), channel());
         for number in 0..20 {
             let done = done.clone();

@@ -68,7 +68,7 @@ fn a_memory_backed_directory_is_distinguished_from_one_on_disk() {
 }
 
 #[test]
-fn readings_of_two_environments_compare() {
+fn monotonic_clocks_of_two_environments_are_comparable() {
     let (one, other) = (env(), env());
     let first = one.clock.now();
     let second = other.clock.now();
@@ -175,7 +175,7 @@ fn keepalive_is_enabled_for_idle_clients() {
 }
 
 #[test]
-fn a_port_is_taken_once_and_free_again_at_once() {
+fn a_port_has_one_listener_and_can_be_rebound_immediately_after_closing() {
     run(async {
         let env = env();
         let mut listener = env.net.listen("127.0.0.1:0").unwrap();
@@ -210,7 +210,7 @@ fn an_invalid_address_is_an_error() {
 }
 
 #[test]
-fn a_task_runs_beside_its_spawner() {
+fn a_spawned_task_runs_while_its_parent_task_waits() {
     run(async {
         let (done, waiting) = tokio::sync::oneshot::channel();
         env().tasks.spawn(Box::pin(async move { done.send(7).unwrap() }));

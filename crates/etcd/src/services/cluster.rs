@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_separate_http_port_replaces_the_redis_port() {
+    fn a_member_address_uses_the_separate_http_port_if_one_is_configured() {
         assert_eq!(http_addr("[::1]:7400", Some(2379)).unwrap(), "[::1]:2379");
         assert_eq!(http_addr("n1:7400", None).unwrap(), "n1:7400");
         assert_eq!(http_addr("", Some(2379)), None);

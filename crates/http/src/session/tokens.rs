@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_of_a_forwarded_request_is_invalid_as_a_token_of_the_page() {
+    fn a_token_for_forwarding_between_nodes_is_invalid_as_a_browser_session_token() {
         let env = quorate_env::real::env();
         let clock = Some(Arc::clone(&env.clock));
         let options = Options { clock, env: Some(env), ..Options::new("") };

@@ -20,7 +20,7 @@ fn the_pieces_of_a_backup_are_one_body() {
 }
 
 #[test]
-fn a_backup_that_can_not_begin_is_a_problem() {
+fn a_backup_that_cannot_start_returns_an_error_response() {
     let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no leader"));
     world.get("GET /v1/backup").problem(503, "not-applied");

@@ -56,7 +56,7 @@ fn a_body_waits_for_memory_without_a_timeout_while_small_requests_pass() {
 }
 
 #[test]
-fn above_the_ceiling_only_a_response_that_is_much_larger_than_its_reply_is_refused() {
+fn a_full_buffer_pool_rejects_only_responses_that_encoding_inflates_greatly() {
     let (mut world, pool, _) = small_world();
     let _others = pool.account().charge(2 * pool.ceiling());
     assert_eq!(world.get("GET /v1/kv/large").status, 200);

@@ -42,7 +42,7 @@ fn a_member_change_that_was_not_applied_has_retry_after() {
 }
 
 #[test]
-fn a_node_shows_itself_without_a_quorum() {
+fn the_node_status_endpoint_works_without_a_quorum() {
     let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no leader is known"));
     world.node.status.leader = 0;
@@ -169,7 +169,7 @@ fn an_unknown_outcome_of_a_member_change_points_to_the_member_list() {
 }
 
 #[test]
-fn a_refusal_is_a_conflict() {
+fn a_refused_member_removal_returns_409_with_the_reason() {
     let mut world = Fixture::new();
     world.node.refusal = Some("the quorum would be lost");
     let problem = world.get("DELETE /v1/cluster/members/node2").problem(409, "refused");
@@ -178,7 +178,7 @@ fn a_refusal_is_a_conflict() {
 }
 
 #[test]
-fn a_policy_is_set_as_it_is_shown_and_a_wrong_one_changes_nothing() {
+fn put_accepts_the_member_policy_that_get_returns_and_rejects_invalid_policies() {
     let mut world = Fixture::new();
     assert_eq!(world.get("GET /v1/cluster/policy").json(), serde_json::Value::Null);
     let policy = quorate_api::MemberPolicy { vote_in: vec!["a".to_owned()], ..Default::default() };

@@ -39,7 +39,7 @@ fn is_unknown(reply: &Value) -> bool {
 }
 
 #[test]
-fn a_reply_without_memory_is_replaced_and_leaves_memory_for_the_next() {
+fn a_reply_over_the_memory_limit_becomes_an_error_and_later_replies_are_kept() {
     let string = |length| format!("${length}\r\n{}\r\n", "v".repeat(length));
     let list = format!("*400\r\n{}", string(1000).repeat(400));
     let replies =

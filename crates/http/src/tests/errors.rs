@@ -13,7 +13,7 @@ fn failing(failure: Error) -> TestResponse {
 }
 
 #[test]
-fn not_applied_may_be_retried_soon_and_maybe_elsewhere() {
+fn a_not_applied_error_returns_503_with_retry_after_and_an_address_hint() {
     let hint = Some("10.0.0.2:7000".to_owned());
     let answer = failing(Error::NotApplied { reason: "no leader is known".into(), hint });
     let problem = answer.problem(503, "not-applied");
@@ -26,14 +26,14 @@ fn not_applied_may_be_retried_soon_and_maybe_elsewhere() {
 }
 
 #[test]
-fn unknown_says_so_and_never_invites_a_retry() {
+fn an_unknown_outcome_returns_503_without_retry_after() {
     let answer = failing(Error::unknown("the leader went away"));
     assert_eq!(answer.problem(503, "unknown")["outcome"], "unknown");
     assert_eq!(answer.header("retry-after"), None);
 }
 
 #[test]
-fn overloaded_and_stopped_changed_nothing() {
+fn overloaded_and_stopped_errors_report_the_outcome_as_not_applied() {
     let answer = failing(Error::Overloaded { reason: "too much".into() });
     assert_eq!(answer.problem(503, "overloaded")["outcome"], "not-applied");
     assert_eq!(answer.header("retry-after"), Some("1"));
@@ -63,7 +63,7 @@ fn failures_look_the_same_in_every_dialect() {
 }
 
 #[test]
-fn error_replies_are_results_with_codes_of_their_own() {
+fn redis_error_replies_map_to_http_statuses_and_problem_types() {
     for (code, status, name) in [
         (ErrorCode::WrongType, 409, "wrong-type"),
         (ErrorCode::Oom, 507, "out-of-memory"),

@@ -42,7 +42,7 @@ fn the_names_in_the_certificates_of_the_node_are_answered() {
 }
 
 #[test]
-fn a_rebound_name_is_misdirected() {
+fn an_unknown_host_header_is_rejected_with_421_to_prevent_dns_rebinding() {
     let request = "GET /key/a HTTP/1.1\r\nHost: evil.example:7000\r\n\r\n";
     let mut world = Fixture::new();
     let problem =
@@ -104,7 +104,7 @@ fn a_page_of_another_site_can_not_write() {
 }
 
 #[test]
-fn our_own_pages_and_programs_write_and_anyone_reads() {
+fn same_origin_writes_succeed_and_cross_origin_reads_get_no_cors_header() {
     let mut world = Fixture::new();
     let own = ["Origin: http://127.0.0.1:7000", "Sec-Fetch-Site: same-origin"];
     assert_eq!(world.send("PUT /v1/kv/a", &own, b"v").status, 204);

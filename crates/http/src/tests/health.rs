@@ -41,7 +41,7 @@ fn livez_fails_when_only_a_restart_helps() {
 }
 
 #[test]
-fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
+fn readyz_fails_while_a_local_shard_replica_has_no_leader() {
     let mut world = Fixture::new();
     let shard = |number, member| ShardStatus::of_member(ShardId(number), member);
     let ready = world.node.status.clone();
@@ -55,7 +55,7 @@ fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
 }
 
 #[test]
-fn the_last_voter_of_a_shard_is_ready_for_the_others_once_the_rest_has_been_gone_for_a_while() {
+fn readyz_ignores_a_leaderless_shard_once_all_its_other_voters_are_unreachable() {
     for (silent_ms, code) in [([100, 100], 503), ([9000, 100], 503), ([9000, 9000], 200)] {
         let mut world = Fixture::new();
         let ready = world.node.status.clone();
@@ -90,7 +90,7 @@ fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
 }
 
 #[test]
-fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
+fn with_shard_placement_readyz_waits_only_for_shards_that_need_this_nodes_vote() {
     let (own, others) = (Fixture::new().node.status.id, ["a", "b", "c"].map(str::to_owned));
     for (wanted, voters, status) in [
         (DesiredRole::Voter, &others[..], 200),

@@ -25,7 +25,7 @@ fn several_pairs_are_one_command() {
 }
 
 #[test]
-fn anything_but_an_object_of_strings_is_bad() {
+fn post_key_rejects_a_body_that_is_not_a_json_object_of_strings() {
     let mut world = Fixture::new();
     let wrong =
         ["", "{", "[]", "\"a\"", r#"{"a":1}"#, r#"{"a":null}"#, r#"{"a":{}}"#, "a=b", "\u{ff}"];

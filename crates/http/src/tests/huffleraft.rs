@@ -27,7 +27,7 @@ fn join_takes_an_address() {
 }
 
 #[test]
-fn a_pair_without_both_halves_is_bad() {
+fn post_key_rejects_a_body_without_string_key_and_val_fields() {
     for body in [r#"{"key":"k"}"#, r#"{"val":"v"}"#, r#"{"key":"k","val":1}"#, "{}"] {
         Fixture::new().post("POST /store1/key", body).problem(400, "bad-request");
     }
@@ -43,7 +43,7 @@ fn keys_are_percent_decoded_and_binary_values_conflict() {
 }
 
 #[test]
-fn the_other_dialects_paths_win() {
+fn routes_of_the_other_http_apis_take_precedence_over_huffleraft_store_names() {
     let mut world = Fixture::new();
     // raft-kv-example's keys named "key" and "join".
     let echoed = world.post("POST /keys/key", r#"{"value":"v"}"#);

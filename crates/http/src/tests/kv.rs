@@ -28,7 +28,7 @@ fn raw_bytes_go_in_and_come_out() {
 }
 
 #[test]
-fn an_empty_value_is_a_value() {
+fn an_empty_value_can_be_stored_and_read_back() {
     let mut world = Fixture::new();
     assert_eq!(world.send("PUT /v1/kv/k", &["Content-Length: 0"], b"").status, 204);
     let got = world.get("GET /v1/kv/k");
@@ -131,7 +131,7 @@ fn a_ttl_becomes_milliseconds_and_the_expiry_a_header() {
 }
 
 #[test]
-fn a_read_says_how_consistent_it_must_be() {
+fn the_consistency_parameter_selects_the_consistency_level_of_a_read() {
     let mut world = Fixture::with(FakeNode::new().with(b"k", b"v"), Options::new(""));
     let levels = ["lease", "linearizable", "stale&max_staleness=2s"];
     let levels = levels.map(|level| format!("?consistency={level}"));
@@ -148,7 +148,7 @@ fn a_read_says_how_consistent_it_must_be() {
 }
 
 #[test]
-fn an_idempotency_key_goes_with_the_write() {
+fn the_idempotency_key_header_is_validated_and_passed_to_the_node() {
     let mut world = Fixture::new();
     world.send("PUT /v1/kv/k", &["Idempotency-Key: 8e03978e"], b"v");
     world.send("DELETE /v1/kv/k", &["Idempotency-Key: other"], b"");

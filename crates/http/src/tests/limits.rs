@@ -55,7 +55,7 @@ fn a_head_over_the_limit_is_refused() {
 }
 
 #[test]
-fn a_key_in_a_body_has_its_limit_too() {
+fn an_oversized_key_in_a_json_body_is_rejected() {
     let mut world = Fixture::new();
     let body = format!("{{\"{}\":\"v\"}}", "k".repeat(limits::KEY_BYTES_MAX + 1));
     world.post("POST /key", &body).problem(400, "bad-request");
@@ -63,7 +63,7 @@ fn a_key_in_a_body_has_its_limit_too() {
 }
 
 #[test]
-fn more_pairs_than_one_command_takes_are_bad() {
+fn post_key_rejects_more_pairs_than_the_command_argument_limit_allows() {
     let mut world = Fixture::new();
     let pairs = (0..limits::ARGS_MAX / 2).map(|number| format!("\"{number}\":\"\""));
     let body = format!("{{{}}}", pairs.collect::<Vec<_>>().join(","));
@@ -146,7 +146,7 @@ fn a_head_that_does_not_end_closes_the_connection() {
 }
 
 #[test]
-fn a_connection_outlives_what_clients_and_balancers_keep_but_not_for_ever() {
+fn an_idle_connection_stays_open_for_ten_minutes_and_is_closed_soon_after() {
     let (mut world, hands) = timed();
     let request = b"GET /livez HTTP/1.1\r\nHost: 10.0.0.1\r\n\r\n";
     world.talk(async |mut stream| {

@@ -41,7 +41,7 @@ fn keys_are_percent_decoded_and_binary_ones_can_be_written() {
 }
 
 #[test]
-fn anything_but_a_value_is_bad() {
+fn post_keys_rejects_a_body_that_is_not_a_single_string_value_field() {
     for body in ["", "{}", r#"{"value":1}"#, r#"{"value":"v","ttl":1}"#, r#""v""#] {
         Fixture::new().post("POST /keys/k/", body).problem(400, "bad-request");
     }

@@ -120,7 +120,7 @@ fn a_session_is_valid_on_nodes_that_share_its_key() {
 }
 
 #[test]
-fn a_ticket_needs_the_cookie_and_only_starts_a_backup_within_ten_seconds() {
+fn a_download_ticket_needs_the_cookie_works_only_for_backups_and_expires() {
     let (mut world, outside) = node_with(&[]);
     let (cookie, token) = log_in(&mut world);
     let ticket = ticket(&mut world, &[&cookie, &token]);

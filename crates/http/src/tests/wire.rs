@@ -28,7 +28,7 @@ fn pipelined_requests_are_answered_in_order_on_one_connection() {
 }
 
 #[test]
-fn a_request_in_single_bytes_is_a_request() {
+fn a_chunked_request_sent_one_byte_at_a_time_is_served() {
     let mut world = Fixture::new();
     let request = b"PUT /v1/kv/k HTTP/1.1\r\nHost: 10.0.0.1\r\nTransfer-Encoding: chunked\r\n\r\n\
                     3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n";

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brackets_in_values_are_not_counted() {
+    fn counting_json_arrays_and_objects_ignores_brackets_inside_strings() {
         assert_eq!(containers(br#"{"a":["{\"[\\",{}]}"#), 3);
     }
 }

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acl_file_is_read_as_editors_save_it_and_a_quote_is_part_of_a_password() {
+    fn an_acl_file_may_have_a_bom_any_line_ending_and_a_quote_in_a_password() {
         for text in [
             "user a on >p\"w\nuser b off\n",
             "\u{feff}# users\r\n\r\n  USER\ta  on >p\"w \r\nuser b off",
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redis_conf_has_quotes_and_settings_that_concern_users() {
+    fn redis_conf_parsing_handles_quotes_requirepass_and_acl_pubsub_default() {
         let text =
             "port 1\nuser a on \">p w\" (+get)\nacl-pubsub-default allchannels\nrequirepass x";
         let expected = "a:allchannels|on|>p w|(allchannels +get) default:on|>x|~*|&*|+@all";
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_would_lose_a_user_is_refused_without_showing_its_line() {
+    fn a_malformed_user_file_is_refused_without_revealing_a_password() {
         for (text, kind, why) in [
             ("user a on\nusr b >secret", Kind::Acl, "line 2: expected `user NAME RULES`"),
             ("user a on\nuser a >secret", Kind::Acl, "twice"),

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_and_databases_follow_the_mapping_also_in_a_selector() {
+    fn acl_rules_and_selectors_get_the_import_prefix_and_mapped_database_numbers() {
         let line = "on allkeys &c +select|0 +select|1 alldbs +bf.add (%R~k~* -@bloom +get)";
         let rules = r"on ~a\[1\]:* &c +select|3 (%R~a\[1\]:k~*  +get)".to_owned();
         assert_eq!(translated(line), Ok((rules, vec!["+bf.add".into(), "-@bloom".into()])));

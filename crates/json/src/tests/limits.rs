@@ -40,7 +40,7 @@ fn a_document_can_grow_to_the_size_limit_but_not_beyond() {
 }
 
 #[test]
-fn a_multiplied_argument_is_rejected_before_it_is_copied() {
+fn a_set_too_large_for_its_many_matches_is_rejected_before_copying_the_value() {
     let command = format!("SET | $.* | \"{}\"", "x".repeat(40_000));
     let result = run_limited(&nulls(1000), &command, usize::MAX, &mut Budget::new(20_000));
     assert_eq!(result.err(), Some(Error::DocumentTooLarge(DOCUMENT_BYTES_MAX)));
@@ -68,7 +68,7 @@ fn writes_limit_the_depth() {
 }
 
 #[test]
-fn parsing_limits_the_text_its_numbers_and_the_result() {
+fn parsing_limits_text_size_number_length_and_document_size() {
     let error = |json: &[u8], bytes_max| parse(json, bytes_max, &mut Budget::default()).err();
     let zeros = vec![0; TEXT_BYTES_MAX + 1];
     assert!(matches!(error(&zeros[1..], 9), Some(Error::InvalidJson(_))));
@@ -117,7 +117,7 @@ fn the_number_of_matches_is_limited() {
 }
 
 #[test]
-fn a_comparison_is_limited_in_its_operands_and_charges_for_each_pair() {
+fn a_filter_comparison_limits_its_matches_and_charges_the_budget_per_pair() {
     let path = try_path("$[0][?($.*<$.*)]").unwrap();
     let error = |count, mut budget| path.select(nulls(count).root(), &mut budget).err();
     assert_eq!(error(50, Budget::new(5000)), None);

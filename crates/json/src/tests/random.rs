@@ -94,7 +94,7 @@ fn locate(value: Value<'_>, path: &str, matches: &[Value<'_>], paths: &mut Vec<S
 }
 
 #[test]
-fn a_write_equals_single_writes_from_the_inside_out_and_has_an_exact_size() {
+fn a_multi_match_write_equals_one_write_per_match_and_allocates_its_exact_size() {
     let mut random = Random::new();
     let mut changed = 0;
     for _ in 0..1000 {

@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn matching_long_names_with_a_long_pattern_counts_as_many_records() {
+    fn matching_a_long_pattern_against_long_names_exhausts_the_read_budget() {
         let mut play = TestKeyspace::default();
         let (name, long) = ("a".repeat(20_000), format!("*{}b", "a".repeat(10_000)));
         play.run(&format!("SET {name} v"));
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn large_values_count_as_many_records() {
+    fn large_values_are_charged_to_the_read_budget_by_their_size() {
         let mut play = TestKeyspace::default();
         for name in ["a", "b", "c"] {
             play.run(&format!("SET {name} {}", "v".repeat(10 * 2048)));

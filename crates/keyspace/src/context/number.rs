@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn other_forms_are_not_integers() {
+    fn non_canonical_or_overflowing_text_is_not_parsed_as_an_integer() {
         let others = [
             "",
             "-",

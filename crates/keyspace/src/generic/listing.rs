@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_type_only_its_keys_and_their_prefixes_are_listed() {
+    fn kv_list_with_a_type_filter_returns_only_keys_of_that_type_and_their_prefixes() {
         let mut play = TestKeyspace::in_format(3);
         play.run("MSET ka v kb:1 v kc:1 v");
         play.run("RPUSH kc:2 v");

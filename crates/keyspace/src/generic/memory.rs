@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn within_an_entry_of_format_2_only_the_elements_count() {
+    fn memory_usage_in_a_format_2_log_entry_counts_elements_but_no_auxiliary_records() {
         let mut play = TestKeyspace::in_format(2);
         (1_000..2_000).for_each(|n| drop(play.say(&format!("ZADD k {n} {n}"))));
         assert_eq!(play.apply(&words("MEMORY USAGE k")), Reply::Int(74_114));

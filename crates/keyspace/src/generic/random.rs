@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn few_keys_are_equally_likely() {
+    fn randomkey_is_uniform_in_a_database_of_ten_keys() {
         // Each key is chosen 400 times on average, so a standard deviation is 5 %.
         for (prefix, seed) in [("k", 1), ("{tag}", 2), ("user:", 3)] {
             let spread = spread(&names(prefix, 10), 400, seed);
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_few_hash_tags_are_about_equally_likely() {
+    fn randomkey_is_roughly_uniform_across_hash_tags_with_unequal_key_counts() {
         // The weight of a slot is exact to an eighth, and so is the correction for gaps.
         let mut all = names("{one}", 150);
         all.extend(names("{two}", 600));

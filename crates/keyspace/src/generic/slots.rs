@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_checked_as_in_redis() {
+    fn invalid_slot_numbers_and_key_counts_get_the_same_errors_as_in_redis() {
         play(&[
             ("SLOT.COUNT 16383", "0"),
             ("SLOT.COUNT 16384", "(Err) Invalid slot"),

@@ -137,7 +137,7 @@ fn a_clock_behind_the_timestamp_does_not_revive_expired_keys() {
 }
 
 #[test]
-fn commands_see_earlier_ones_of_their_entry_and_get_positions_of_their_own() {
+fn each_command_of_an_entry_sees_earlier_writes_and_has_its_own_revision() {
     let mut play = TestKeyspace::default();
     let replies = play.entry(|keyspace| {
         ["SET k 1", "INCR k", "GET k", "REVISIONS k", "REVISIONS absent"].map(|line| {
@@ -191,7 +191,7 @@ fn a_command_that_is_rejected_before_it_runs_gets_an_error_reply() {
 }
 
 #[test]
-fn the_nodes_own_records_survive_flushall_and_count_in_the_digest() {
+fn system_records_survive_flushall_and_count_in_the_digest() {
     let mut play = TestKeyspace::default();
     play.entry(|keyspace| keyspace.system_put(b"members", Bytes::from_static(b"abc")).unwrap());
     play.run("SET k v");
@@ -276,7 +276,7 @@ fn kv_put_obeys_its_condition_and_returns_the_revision() {
 }
 
 #[test]
-fn a_request_that_is_sent_again_is_answered_from_the_table() {
+fn a_repeated_request_gets_its_reply_from_the_idempotency_table() {
     let mut play = TestKeyspace::default();
     let (spec, args) = args("INCR n");
     for _ in 0..3 {
@@ -317,7 +317,7 @@ fn the_idempotency_table_survives_a_snapshot_and_forgets_after_its_window() {
 }
 
 #[test]
-fn an_export_ends_when_its_sink_breaks() {
+fn a_snapshot_export_stops_when_its_callback_returns_break() {
     let mut play = TestKeyspace::default();
     play.run("SET k v");
     let exported = crate::snapshot::export(&*play.keyspace.view(), &mut |_| ControlFlow::Break(()));

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_offset_is_held_for_as_long_as_the_step_and_then_disappears() {
+    fn the_offset_after_a_clock_jump_stays_constant_for_a_while_then_decays_to_zero() {
         for (hours, over_after) in [(8, 9), (-2, 22), (24 * 90, 24 * 11)] {
             let offset = after_step(hours * HOUR_MS);
             let held = hours.unsigned_abs().min(24) * HOUR;
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_second_step_moves_no_deadline_by_much_more_than_that_step() {
+    fn a_second_clock_jump_of_two_seconds_moves_deadlines_by_at_most_five_seconds() {
         for (first, after_minutes) in [(8, 6 * 60), (8, 8 * 60 + 20), (-2, 60), (-2, 6 * 60)] {
             let before = after_step(first * HOUR_MS);
             let wall_ms = before.wall_ms + after_minutes * 60_000;

@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_versioned_keys_do_not_prevent_a_swap() {
+    fn versioned_keys_owned_by_another_raft_group_do_not_prevent_swapdb() {
         let owning = |own| {
             let tallies = [KeyCount::default(); ROWS];
             let foreign = UnownedRecords { own, has_versioned: true, tallies, removal: None };

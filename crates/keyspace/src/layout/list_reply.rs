@@ -154,7 +154,7 @@ mod tests {
 
     /// `TestKeyspace::run` compares both forms of every reply.
     #[test]
-    fn a_reply_is_encoded_until_it_or_one_of_its_elements_is_long() {
+    fn a_list_reply_is_pre_encoded_unless_the_list_or_an_element_is_large() {
         for (count, bytes, is_encoded) in
             [(3, 5, true), (200, 5, true), (200, 700, false), (3, 9000, false)]
         {

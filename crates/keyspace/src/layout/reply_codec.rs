@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_beyond_the_given_bytes_is_not_encoded() {
+    fn encoding_fails_for_a_reply_above_the_size_limit() {
         let items = vec![Reply::bulk(&[b'x'; 100]); 10];
         assert!(!encode(&Reply::Array(items), &mut Vec::new(), 500));
     }

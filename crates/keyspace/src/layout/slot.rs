@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_one_hash_tag_share_a_slot_but_not_a_position() {
+    fn keys_of_one_hash_tag_share_a_slot_but_not_a_scan_position() {
         assert_eq!(slot(b"{a}1"), slot(b"{a}2"));
         assert_ne!(position(b"{a}1"), position(b"{a}2"));
         let slots = [b"{a}1", b"{a}2"].map(|key| position(key) >> HASH_BITS);
@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_leaves_space_for_the_cursor_after_it() {
+    fn scan_positions_and_the_following_cursor_fit_in_a_signed_64_bit_integer() {
         assert!(position(b"x") < u64::from(SLOTS) << HASH_BITS);
         assert!((u64::from(SLOTS) << HASH_BITS) < i64::MAX.cast_unsigned());
     }

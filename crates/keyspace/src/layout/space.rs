@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_key_spills_without_losing_a_byte() {
+    fn user_keys_of_any_length_round_trip_through_their_engine_key() {
         for len in 0..300 {
             let key: Vec<u8> = (0..=u8::MAX).cycle().take(len).collect();
             let buf = meta(0x0102_0304, &key);

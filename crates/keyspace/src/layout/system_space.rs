@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_record_of_another_format_is_refused_by_name() {
+    fn a_state_record_of_an_unknown_format_is_refused_with_its_format_number() {
         let refused = State::decode(b"\x02").unwrap_err().to_string();
         assert!(refused.contains("record format 2"), "{refused}");
         assert!(State::decode(b"\x01\0").is_err());

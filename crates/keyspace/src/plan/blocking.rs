@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn returning_the_elements_of_any_blocking_pop_restores_its_keys() {
+    fn undoing_any_blocking_pop_restores_the_lists_and_sorted_sets() {
         let mut play = TestKeyspace::default();
         for number in 0..600 {
             play.run(&format!("RPUSH list {number}"));
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn stream_entries_become_new_again_unless_a_consumer_has_read_since() {
+    fn undoing_xreadgroup_makes_entries_undelivered_unless_they_were_used_since() {
         for (option, meanwhile, new) in [
             ("", "XLEN s", 3),
             ("NOACK ", "XLEN s", 3),
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_return_neither_duplicates_an_element_nor_overrides_a_later_write() {
+    fn undoing_a_pop_neither_duplicates_an_element_nor_overrides_a_later_write() {
         for (line, meanwhile, read, expected) in [
             ("BRPOPLPUSH list other 0", "LPOP other", "LLEN list", Reply::Int(0)),
             ("BRPOPLPUSH list other 0", "SET list text", "LLEN other", Reply::Int(1)),
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn many_consumers_of_a_lagging_group_are_served_at_a_time() {
+    fn a_stream_backlog_can_wake_many_blocked_group_consumers_at_once() {
         let mut play = TestKeyspace::default();
         play.run("XGROUP CREATE s g $ MKSTREAM");
         let supply = |play: &TestKeyspace, most| {

@@ -93,7 +93,7 @@ fn a_file_has_the_state_at_the_start_of_the_export_for_every_type_and_size() {
 }
 
 #[test]
-fn what_has_expired_is_left_out_and_only_fields_with_a_ttl_need_a_newer_version() {
+fn an_export_omits_expired_data_and_needs_rdb_version_12_only_for_field_ttls() {
     let version = |play: &TestKeyspace| {
         Reader::new(bytes(file(play, Target::Any)).as_slice()).unwrap().version()
     };

@@ -152,7 +152,7 @@ fn a_document_with_too_many_tags_is_found_and_leaves_no_records_behind() {
 }
 
 #[test]
-fn a_full_store_frees_old_postings_and_adds_new_postings_only_later() {
+fn at_the_memory_limit_indexing_frees_old_postings_and_defers_new_postings() {
     let mut play = with(&[HASHES, "HSET a:1 g x"]);
     finish_indexing(&mut play);
     play.run("RENAME a:1 a:2");
@@ -171,7 +171,7 @@ fn dd_deletes_only_the_valid_documents_of_the_index() {
 }
 
 #[test]
-fn a_user_needs_permission_for_every_prefix_and_cannot_forge_it() {
+fn index_commands_need_permission_for_every_indexed_prefix_even_if_args_are_forged() {
     let mut play = with(&[HASHES]);
     let mut run = |args: &OwnedArgs, prefixes: &[&[u8]]| {
         let args = restrict(args.as_args(), prefixes);
@@ -188,7 +188,7 @@ fn a_user_needs_permission_for_every_prefix_and_cannot_forge_it() {
 }
 
 #[test]
-fn an_index_that_a_split_gave_away_can_return_until_the_split_ends() {
+fn an_index_hidden_by_a_shard_split_is_recoverable_until_the_split_ends() {
     let mut play = with(&[HASHES, "HSET a:1 g x"]);
     play.entry(|keyspace| keyspace.keep_only(&KeySet::default(), true).unwrap());
     restart(&mut play);
@@ -203,7 +203,7 @@ fn an_index_that_a_split_gave_away_can_return_until_the_split_ends() {
 }
 
 #[test]
-fn a_step_of_dd_remains_a_syntax_error_in_format_5() {
+fn an_incremental_dropindex_dd_is_refused_in_format_5() {
     let mut play = with(&[HASHES, "HSET a:1 n 1"]);
     let step =
         super::DropCursor::default().command(OwnedArgs::new(words("FT.DROPINDEX h DD")).as_args());

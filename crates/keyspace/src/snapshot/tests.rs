@@ -34,7 +34,7 @@ fn refused(stream: &[u8]) -> String {
 }
 
 #[test]
-fn a_census_leaves_out_listed_caches_and_shows_a_flush_but_not_a_swap_as_a_new_database() {
+fn database_counts_omit_cache_keys_and_ids_follow_swapdb_but_change_on_flushall() {
     let mut play = TestKeyspace::in_format(5);
     let census = |play: &mut TestKeyspace| {
         let databases = GroupCounts::of(&play.snapshot()).unwrap().databases;
@@ -57,7 +57,7 @@ fn a_census_leaves_out_listed_caches_and_shows_a_flush_but_not_a_swap_as_a_new_d
 }
 
 #[test]
-fn the_start_of_a_stream_counts_its_keys() {
+fn key_counts_can_be_read_from_the_start_of_a_snapshot_stream() {
     let mut play = some_state();
     let counts = |keys, versioned_keys| KeyCounts { keys, versioned_keys };
     assert_eq!(GroupCounts::of(&play.snapshot()[..600]).unwrap().counts, counts(48, None));
@@ -80,7 +80,7 @@ fn a_stream_has_its_documented_frame() {
 }
 
 #[test]
-fn pieces_may_be_of_any_size() {
+fn a_snapshot_is_restored_from_chunks_of_any_size() {
     let play = some_state();
     let stream = play.snapshot();
     for piece_bytes in [1, 2, 3, 7, 64, 1000, usize::MAX] {
@@ -199,7 +199,7 @@ fn a_restore_replaces_what_the_engine_held() {
 }
 
 #[test]
-fn a_sieve_separates_the_system_records_from_the_keys() {
+fn the_stream_splitter_separates_system_records_from_key_records() {
     let play = some_state();
     let stream = play.snapshot();
     for piece_bytes in [1, 7, 1000, usize::MAX] {
@@ -231,7 +231,7 @@ fn a_sieve_separates_the_system_records_from_the_keys() {
 }
 
 #[test]
-fn a_sieve_refuses_what_a_restore_refuses() {
+fn the_stream_splitter_refuses_damaged_snapshots_with_the_same_errors_as_restore() {
     let stream = some_state().snapshot();
     let sift = |stream: &[u8]| {
         let mut stream_splitter = StreamSplitter::default();
@@ -258,7 +258,7 @@ fn a_sieve_refuses_what_a_restore_refuses() {
 }
 
 #[test]
-fn a_restore_to_the_disk_needs_memory_for_a_flush_and_not_for_the_state() {
+fn restoring_to_the_disk_engine_uses_much_less_memory_than_the_snapshot_size() {
     let mut play = TestKeyspace::default();
     for number in 0..300 {
         play.run(&format!("SETRANGE key:{number} 150000 x"));

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_members_that_saw_the_same_record_only_one_replaces_it() {
+    fn only_the_first_of_two_updates_from_the_same_backup_record_version_succeeds() {
         let mut play = TestKeyspace::in_format(3);
         assert!(replaces(&mut play, "0 0 first"));
         assert!(!replaces(&mut play, "0 0 second"));
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_whose_clock_is_ahead_cannot_begin_early() {
+    fn a_scheduled_backup_cannot_be_claimed_before_the_log_time_reaches_its_start() {
         let mut play = TestKeyspace::in_format(3);
         let args = format!("0 {} mine", play.now_ms + 5000);
         assert!(!replaces(&mut play, &args));
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_is_no_key_and_outlasts_a_flush_and_a_snapshot() {
+    fn the_backup_record_is_not_in_dbsize_and_survives_flushall_and_a_snapshot() {
         let mut play = TestKeyspace::in_format(3);
         assert!(replaces(&mut play, "0 0 first"));
         assert_eq!(play.run("DBSIZE"), Reply::Int(0));

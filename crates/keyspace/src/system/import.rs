@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_and_a_snapshot_keep_the_import() {
+    fn the_import_status_survives_flushall_and_a_snapshot() {
         let mut play = holding();
         play.say("SET k v");
         play.say("FLUSHALL");
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_runs_once_and_only_after_the_one_before_it() {
+    fn an_import_transaction_runs_once_and_only_after_its_predecessor() {
         let mut play = holding();
         let mut block = |previous: u64| {
             let step = format!("IMPORT.STEP {previous} {} on", previous + 1);

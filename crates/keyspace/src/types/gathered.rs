@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_union_of_many_equal_sets_takes_the_memory_of_few() {
+    fn a_union_of_fifty_equal_sets_fits_in_the_memory_of_three() {
         let names: Vec<_> = ["b", "", "a"]
             .into_iter()
             .map(str::to_owned)
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_has_dropped_members_always_fails() {
+    fn a_member_buffer_that_overflowed_still_fails_after_deduplication() {
         let mut members = MemberBuffer::within(10 * size_of::<Member>());
         (0..20).for_each(|_| members.push(b"same", 0.0));
         members.unite(|first, _| first);

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_of_keys_is_in_their_order() {
+    fn history_records_sort_by_key_before_revision() {
         let keys: [&[u8]; 7] = [b"\0", b"\0\0", b"\0\x01", b"a", b"a\0", b"a\0\xff", b"a\x01"];
         for pair in keys.windows(2) {
             assert!(past(pair[0], i64::MAX).as_slice() < past_of(pair[1]).as_slice(), "{pair:?}");

@@ -125,7 +125,7 @@ fn cleanup_scans_hardly_any_deleted_idempotency_records() {
 }
 
 #[test]
-fn a_database_of_which_all_keys_were_deleted_is_scanned_at_once() {
+fn scan_reads_no_tombstones_in_an_emptied_database_and_few_when_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = open(dir.path(), LARGE);
     fill(&mut keyspace, &[]);

@@ -231,7 +231,7 @@ fn cold(dir: &Path) -> Keyspace {
 }
 
 #[test]
-fn a_blind_write_does_not_read_a_plain_record() {
+fn a_blind_write_does_not_load_the_replaced_value_from_disk() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = cold(dir.path());
     let waited = |keyspace: &Keyspace| keyspace.engine().stats().waited_reads;
@@ -301,7 +301,7 @@ fn a_read_after_a_write_in_the_same_entry_finds_its_key_in_memory() {
 }
 
 #[test]
-fn a_key_that_is_only_read_can_be_read_ahead() {
+fn a_key_that_is_only_read_can_be_prefetched() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = cold(dir.path());
     assert!(!keyspace.knows(0, b"k50"));
@@ -314,7 +314,7 @@ fn a_key_that_is_only_read_can_be_read_ahead() {
 }
 
 #[test]
-fn every_command_that_writes_keys_is_covered() {
+fn every_write_command_has_a_blind_write_or_prefetch_test_case() {
     // The log contains the commands that a script has executed, not the script, and the resulting
     // list instead of SORT.
     let tried = command::Flags::TRIED | command::Flags::SEEKS;

@@ -65,7 +65,7 @@ fn fits(growth: &str, few: Cost, many: Cost) -> bool {
 }
 
 #[test]
-fn no_command_costs_more_with_more_data_than_its_case_says() {
+fn the_cost_of_each_command_scales_within_its_declared_complexity() {
     let mut sizes = [FEW, MANY].map(Fixture::new);
     let mut wrong = Vec::new();
     for Case { growth, setup, commands } in cases() {
@@ -87,7 +87,7 @@ fn words_of(spec: &Spec) -> impl Iterator<Item = &'static str> {
 }
 
 #[test]
-fn every_command_on_data_has_a_case_for_each_of_its_options() {
+fn every_option_of_every_data_command_has_a_cost_test_case() {
     let (cases, mut covered) = (cases(), BTreeSet::new());
     for command in cases.iter().flat_map(|case| case.commands.split(';')) {
         let mut words = command.split_whitespace().filter(|word| *word != "*").peekable();

@@ -166,7 +166,7 @@ fn in_format_6_list_commands_produce_the_digest_of_version_0_6_0() {
 }
 
 #[test]
-fn both_formats_give_the_same_replies_directly_and_in_a_dry_run() {
+fn old_and_new_cluster_formats_give_the_same_replies_also_in_a_dry_run() {
     assert_same_replies([2, 3], SAME);
     assert_same_replies([6, 7], LISTS);
 }
@@ -196,7 +196,7 @@ fn assert_same_replies(formats: [u8; 2], lines: &[&str]) {
 }
 
 #[test]
-fn options_of_format_3_get_the_errors_of_version_0_2_0_before_it() {
+fn in_format_2_options_added_in_format_3_get_the_errors_of_version_0_2_0() {
     let (syntax, id) = ("syntax error", "Invalid stream ID specified as stream command argument");
     for (line, error) in [
         ("SET k w IFNE w", syntax),

@@ -70,7 +70,7 @@ fn on_both_engines(format: u8, change: impl Fn(&mut Keyspace, &mut Vec<u8>)) {
 }
 
 #[test]
-fn a_log_that_grows_is_copied_a_few_times_only() {
+fn repeated_append_to_a_long_string_copies_the_string_only_a_few_times() {
     for format in [2, 3] {
         on_both_engines(format, |keyspace, expected| {
             let line = "b".repeat(1_000);

@@ -313,7 +313,7 @@ fn one_life(dir: &Path, seed: u64, durable: u64, rng: &mut TestRng) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "mirror::the_disk_engine_is_the_memory_engine_through_any_number_of_kills",
+            "mirror::the_disk_engine_matches_the_memory_engine_after_repeated_sigkills",
         ])
         .args(["--nocapture", "--test-threads=1"])
         .env(CHILD, dir)
@@ -349,7 +349,7 @@ fn one_life(dir: &Path, seed: u64, durable: u64, rng: &mut TestRng) -> u64 {
 }
 
 #[test]
-fn the_disk_engine_is_the_memory_engine_through_any_number_of_kills() {
+fn the_disk_engine_matches_the_memory_engine_after_repeated_sigkills() {
     if let Ok(dir) = std::env::var(CHILD) {
         return live(Path::new(&dir), number_of(SEED, 0));
     }
@@ -368,7 +368,7 @@ fn the_disk_engine_is_the_memory_engine_through_any_number_of_kills() {
 }
 
 #[test]
-fn every_command_that_touches_keys_has_arguments_here() {
+fn the_generator_produces_a_valid_argument_count_for_every_key_command() {
     for spec in command::all().filter(|spec| is_of_keys(spec)) {
         for seed in 0..50 {
             let args = call(spec, timestamp_of(1), &mut TestRng(seed));

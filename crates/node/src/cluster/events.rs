@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn an_initial_member_whose_first_address_becomes_known_has_not_moved() {
+    fn learning_the_first_address_of_an_initial_member_emits_no_event() {
         let initial_member = |name: &str| Member { peer_addr: String::new(), ..member(name) };
         let bootstrapped = state(&[(1, initial_member("a")), (2, initial_member("b"))], &[1, 2]);
         let known = state(&[(1, initial_member("a")), (2, member("b"))], &[1, 2]);

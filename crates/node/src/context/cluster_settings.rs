@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_is_outdated_only_if_its_member_may_still_adopt_a_newer_one() {
+    fn a_peers_memory_limit_is_outdated_only_while_it_may_still_adopt_a_newer_setting() {
         let mut own = member(5, Some("2mb"));
         let other = NodeId(2);
         for (version, is_outdated) in [(Some(4), true), (None, false), (Some(5), false)] {

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cause_has_its_released_text() {
+    fn rejection_texts_match_earlier_releases_and_parse_back_to_their_cause() {
         use PeerRejection as Cause;
         let taken_over = Cause::TakenOver(ClusterId(0x0123_4567_89ab_cdef));
         // The cause, its own text, and what surrounds that text in a rejection.
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_leader_does_not_refuse_permanently() {
+    fn a_leadership_error_on_a_forwarded_join_is_not_parsed_as_a_permanent_refusal() {
         for error in [Error::not_applied("no leader is known"), Error::unknown("it was lost")] {
             assert_eq!(parse_refusal(error.to_string()), Err(error));
         }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shards_in_an_unsharded_cluster_contradict_the_data_directory() {
+    fn configuring_shards_for_an_unsharded_cluster_is_a_data_directory_conflict() {
         assert!(StartError::Usage(shards_in_unsharded_cluster(4)).contradicts_data_directory());
         assert!(!StartError::Usage("the name is empty".to_owned()).contradicts_data_directory());
     }

@@ -66,7 +66,7 @@ fn the_hashes_of_a_file_get_the_field_names_of_their_templates() {
 }
 
 #[test]
-fn a_dump_contains_its_field_names_in_either_form_and_may_lack_a_checksum() {
+fn a_template_hash_dump_is_read_as_listpack_or_array_and_may_omit_its_checksum() {
     let (names, values) = (["age", "name"], ["31", "Ann"]);
     let expected = [hash(&[("age", "31"), ("name", "Ann")])];
     for names in [[vec![0], packed(None, &names)], [vec![1, 2], strings(&names)]] {

@@ -237,7 +237,7 @@ fn entries_read_is_derived_for_a_dump_older_than_redis_7() {
 }
 
 #[test]
-fn the_first_command_replaces_the_key_and_each_has_its_deadline() {
+fn the_first_restore_command_replaces_the_key_and_every_command_carries_the_expiry() {
     let lines = |deadline_ms, pieces: &[ValuePiece]| {
         let mut rebuild = CommandBuilder::new(b"k", deadline_ms);
         let commands = pieces.iter().filter_map(|piece| rebuild.command(piece).unwrap());
@@ -259,7 +259,7 @@ fn the_first_command_replaces_the_key_and_each_has_its_deadline() {
 }
 
 #[test]
-fn libraries_round_trip_and_a_value_payload_is_rejected() {
+fn function_dumps_round_trip_and_a_key_dump_is_rejected_as_a_function_dump() {
     let codes = words(&["#!lua name=a", "#!lua name=b"]);
     assert_eq!(libraries::read(&libraries::dump(codes.iter().map(Vec::as_slice))).unwrap(), codes);
     assert!(libraries::read(&libraries::dump([b""; 0])).unwrap().is_empty());
@@ -293,7 +293,7 @@ fn a_document_in_cbor_is_read_and_its_strings_are_validated() {
 }
 
 #[test]
-fn a_document_in_another_encoding_or_with_invalid_text_is_refused_by_name() {
+fn a_json_dump_with_an_unknown_encoding_or_invalid_text_is_refused_with_its_cause() {
     for (at, byte, message) in [(9, 5, "version 5 of the ReJSON-RL"), (13, b'?', "invalid JSON")] {
         let mut content = DOCUMENT[..DOCUMENT.len() - 10].to_vec();
         content[at] = byte;

@@ -61,7 +61,7 @@ fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, UnsupportedValu
 }
 
 #[test]
-fn every_encoding_of_three_servers_is_read() {
+fn every_value_encoding_of_redis_7_redis_8_and_valkey_is_read() {
     let long = &format!("{}7", "x".repeat(69));
     for file in [REDIS_7, REDIS_8, VALKEY] {
         let Contents { keys, libraries, .. } = read(file).unwrap();
@@ -94,7 +94,7 @@ fn every_encoding_of_three_servers_is_read() {
 }
 
 #[test]
-fn streams_of_three_servers_are_understood_with_their_groups() {
+fn streams_and_consumer_groups_of_redis_7_redis_8_and_valkey_are_read() {
     for file in [REDIS_7, REDIS_8, VALKEY] {
         let pieces = &read(file).unwrap().keys["stream"].1;
         let [entries, counters, ValuePiece::Group(group), ValuePiece::Group(idle)] = &pieces[..]

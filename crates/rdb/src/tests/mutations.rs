@@ -78,7 +78,7 @@ fn check(file: &[u8]) -> (u64, bool) {
 }
 
 #[test]
-fn a_mutated_file_is_refused_and_the_values_before_that_can_be_written_again() {
+fn a_mutated_file_is_refused_and_values_read_before_the_error_can_be_rewritten() {
     let mut all_values = 0;
     for seed in 0..SEEDS {
         let file = mutated(seed);

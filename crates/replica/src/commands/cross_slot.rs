@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frequent_request_is_seldom_checked_and_a_rare_cross_slot_one_is_found() {
+    fn frequent_commands_are_sampled_but_a_rare_cross_slot_request_is_still_detected() {
         let (found, judged) = (CrossSlotStats::default(), Cell::new(0));
         for _ in 0..100_000 {
             found.judge(CommandId::Mset, || judged.replace(judged.get() + 1) < u32::MAX);

@@ -377,14 +377,14 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_of_three_times_the_data_leaves_as_much_for_the_log() {
+    fn a_volume_of_three_times_the_state_size_gives_the_log_a_third_of_its_space() {
         let LogSpaceBudget { log_bytes, is_short } =
             StateDiskSpace { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
         assert!(!is_short && log_bytes > 300 * MIB, "{log_bytes}");
     }
 
     #[test]
-    fn a_state_that_leaves_too_little_for_a_log_may_not_grow_and_may_again_when_it_has_shrunk() {
+    fn disk_space_is_reported_as_short_only_if_the_state_leaves_too_little_for_the_log() {
         assert!(of(480 * MIB).divide(1000 * MIB).is_short);
         assert!(of(1000 * MIB).divide(1000 * MIB).is_short, "nothing is left");
         assert!(!of(400 * MIB).divide(1000 * MIB).is_short);

@@ -27,7 +27,7 @@ mod tests {
     const DAY_MS: u64 = 86_400_000;
 
     #[test]
-    fn a_day_ends_once_for_all_members_and_not_with_the_first_timestamp() {
+    fn a_scrub_is_due_at_each_day_boundary_of_the_cluster_but_not_at_the_first_entry() {
         let ends =
             |cluster, before_ms, after_ms| day_ends(DAY, ClusterId(cluster), before_ms, after_ms);
         assert!(!ends(0, 0, 20_000 * DAY_MS), "the first timestamp");

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_jumps_between_the_votes_and_the_term_is_not_believed() {
+    fn a_new_leader_ignores_a_wall_clock_jump_since_its_election() {
         for jumped_ms in [5 * 3_600_000, 0] {
             let manual_clock = ManualClock::default();
             let mut timestamps = TimestampClock::default();
@@ -290,7 +290,7 @@ mod tests {
     const HOUR_MS: u64 = 3_600_000;
 
     #[test]
-    fn time_that_passed_in_sleep_has_passed() {
+    fn timestamps_include_the_time_during_which_the_machine_was_suspended() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, 10_000);
         timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_step_timestamps_keep_their_distance_and_then_converge_with_one_offset() {
+    fn after_a_wall_clock_jump_timestamps_converge_gradually_with_at_most_one_offset() {
         let hour = HOUR_MS.cast_signed();
         for agreement in [PeerClockAgreement::Majority, PeerClockAgreement::Nobody] {
             assert_eq!(after(7 * 60, 8 * hour, agreement), (8 * hour - 100, 1));
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_no_majority_has_confirmed_is_not_recorded() {
+    fn a_wall_clock_jump_that_no_majority_has_confirmed_is_not_recorded() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, START_MS);
         timestamps.found_near(START_MS, manual_clock.boottime(), PeerClockAgreement::Majority);

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_format_is_known_from_the_lowest_to_the_highest() {
+    fn a_cluster_format_outside_the_supported_range_is_reported_as_a_mismatch() {
         let formats = Formats { lowest: 2, highest: 3 };
         assert!(mismatch(1, formats).unwrap().contains("at least format 2"));
         assert_eq!((mismatch(2, formats), mismatch(3, formats)), (None, None));

@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_comes_back_with_and_without_a_large_message() {
+    fn a_feed_run_frame_round_trips_with_and_without_a_large_message() {
         let topic = Topic { kind: TopicKind::Channel, name: Bytes::from_static(b"news") };
         let large = Box::new(Message { topic, payload: Bytes::from_static(b"hello") });
         for (packed, large) in [("p", None), ("p", Some(large.clone())), ("", Some(large))] {
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_adds_to_health_gossip_is_left_to_the_node() {
+    fn a_health_frame_keeps_trailing_bytes_added_by_a_later_version() {
         let health = |more| Frame::Health {
             wall_ms: 5,
             checkpoint: Some((Index(64), 7)),

@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_names_are_never_given_twice() {
+    fn the_id_and_name_of_a_removed_member_are_not_reused() {
         let mut members = Members::default();
         members.apply(&ConfChangeMetadata::Put(NodeId(1), member("n1")));
         members.apply(&ConfChangeMetadata::Put(NodeId(2), member("n2")));
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_forgets_its_leavers_stays_small_and_still_knows_their_numbers() {
+    fn forgetting_removed_members_keeps_the_table_small_and_their_ids_reserved() {
         let mut members = Members::default();
         members.apply(&ConfChangeMetadata::Put(NodeId(1), member("stays")));
         for node in (2..1000).map(NodeId) {
@@ -541,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn who_succeeds_another_takes_its_place() {
+    fn a_successor_replaces_its_predecessor_in_the_member_table() {
         let mut members = Members::default();
         members.apply(&ConfChangeMetadata::Put(NodeId(1), member("a")));
         let desired_role = DesiredRole::Replaces(NodeId(1));
@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovered_cluster_has_one_member_and_gives_names_again_but_no_numbers() {
+    fn a_recovered_cluster_has_one_member_and_may_reuse_names_but_not_ids() {
         let mut members = Members::default();
         for (node, name) in [(1, "a"), (2, "b"), (3, "c")] {
             members.apply(&ConfChangeMetadata::Put(NodeId(node), member(name)));
@@ -566,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn the_learner_of_a_split_is_no_machine_and_its_number_is_not_given_again() {
+    fn the_learner_of_a_split_is_a_member_only_of_the_child_and_its_id_is_not_reused() {
         let mut parent = Members::default();
         parent.apply(&ConfChangeMetadata::Put(NodeId(1), member("a")));
         parent.add_forking(NodeId(2), member("a"));
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_zones_and_a_policy_are_fixed_and_go_with_them() {
+    fn zones_and_the_policy_have_a_fixed_encoding_that_is_omitted_when_they_are_unset() {
         let mut members = under_a_policy();
         let table = b"\x01\x01\x01a\x07\x01p\x01c\x00\x00";
         let rest = b"\x01\x01\x01z\x01\x03\x64\x65\x01y\x02\x01y\x01z";
@@ -629,7 +629,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_comes_back_as_it_was_written() {
+    fn every_kind_of_conf_change_metadata_round_trips() {
         let replace = ConfChangeMetadata::Replace(NodeId(1), NodeId(5), member("y"));
         let learner = Member { desired_role: DesiredRole::StaysLearner, ..member("x") };
         let heir = Member { desired_role: DesiredRole::Replaces(NodeId(300)), ..member("x") };

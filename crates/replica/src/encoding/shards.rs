@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_both_records_are_fixed_and_come_back() {
+    fn the_root_record_and_the_shard_record_have_fixed_encodings_and_round_trip() {
         let (name, peer_addr) = ("a".to_owned(), "not kept".to_owned());
         let member = Member { name, instance: 7, peer_addr, ..Member::default() };
         let root = GroupShardingRole::of_root(2, &[(NodeId(1), member)], 4);

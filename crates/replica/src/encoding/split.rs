@@ -208,7 +208,7 @@ mod tests {
     use crate::encoding::members::ConfChangeMetadata;
 
     #[test]
-    fn the_bytes_of_the_steps_and_of_the_record_are_fixed_and_come_back() {
+    fn split_steps_and_the_split_record_have_fixed_encodings_and_round_trip() {
         let (slots, machines) = (Slots::new(vec![5..=6]).unwrap(), vec!["a".to_owned()]);
         let plan = Split {
             number: 9,

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_take_over_inherits_the_newest_old_clusters_but_a_copy_in_another_cluster_has_none() {
+    fn the_record_keeps_the_last_eight_replaced_clusters_and_a_copy_inherits_none() {
         let record =
             (1..=10).fold(ReplacedClusters::default(), |record, old| step(&record, old, old + 1));
         assert_eq!(ids(&record, 11), [10, 9, 8, 7, 6, 5, 4, 3]);

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tickets_of_rehearsed_pops_lie_between_those_of_two_entries() {
+    fn the_ids_of_unlogged_blocked_pops_sort_between_the_ids_of_consecutive_entries() {
         let logged = |index, position| of_logged(index * PER_ENTRY + position, REHEARSED_FORMAT);
         let mut counter = BlockedIdAllocator::default();
         let (first, rest) = (counter.take(Index(5), 3), counter.take(Index(5), PER_ENTRY - 3));

@@ -113,7 +113,7 @@ fn a_long_write_is_accepted_and_proposed_in_different_loop_iterations() {
 }
 
 #[test]
-fn a_transaction_with_very_many_watched_keys_is_long() {
+fn a_transaction_with_very_many_watched_keys_is_classed_as_slow_to_apply() {
     use crate::encoding::entry::{self, ApplyDurationClass, LONG_ARGS, WorkEstimate};
     for (count, cost) in
         [(LONG_ARGS / 2, ApplyDurationClass::Short), (LONG_ARGS, ApplyDurationClass::Long)]
@@ -164,7 +164,7 @@ fn longest_step(world: &mut ReplicaFixture) -> u64 {
 }
 
 #[test]
-fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small_steps() {
+fn the_backlog_after_a_slow_entry_or_a_restart_is_applied_in_small_steps() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let keys: Vec<_> = (0..10_000).map(|n| format!("k{n}")).collect();
@@ -235,7 +235,7 @@ fn a_start_does_not_read_the_whole_log_into_memory_while_a_long_entry_is_applied
 }
 
 #[test]
-fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
+fn a_stale_read_does_not_overtake_an_earlier_waiting_read_of_its_session() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     world.read_stale();
@@ -268,7 +268,7 @@ fn put_default(world: &mut ReplicaFixture) -> AclVersion {
 }
 
 #[test]
-fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
+fn an_idempotent_retry_is_recognized_after_the_default_user_is_first_stored() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let ask = |world: &mut ReplicaFixture, acl_version| {

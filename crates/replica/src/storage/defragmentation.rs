@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passes_begin_when_the_waste_has_grown_and_become_rare_if_it_stays() {
+    fn defragmentation_starts_when_waste_grows_and_backs_off_if_the_waste_remains() {
         const MIB: u64 = 1024 * 1024;
         let mut part = DefragScheduler::default();
         let mut pause_after = |resident: u64, engine: u64| {
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn waste_that_the_first_look_finds_after_a_restart_counts() {
+    fn waste_found_by_the_first_check_after_a_restart_starts_defragmentation() {
         let mut part = DefragScheduler { besides_bytes: Some(10 << 20), ..Default::default() };
         part.judge(230 << 20, 128 << 20, 128 << 20);
         assert!(part.next.is_some());

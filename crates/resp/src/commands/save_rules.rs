@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fewer_changes_suffice_as_time_passes() {
+    fn save_rules_require_fewer_changes_as_more_time_passes() {
         let rules = SaveRules::parse("3600 1 300 100  60 10000").unwrap();
         assert_eq!(rules, SaveRules::default());
         let due = [59, 60, 300, 3600].map(|time| rules.changes_due(Duration::from_secs(time)));

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn the_notation_is_understood() {
+    fn command_syntax_is_parsed_into_optional_repeated_and_alternative_arguments() {
         let cases = [
             ("", ""),
             ("key", "key"),

@@ -56,7 +56,7 @@ fn encode(commands: &[Vec<Vec<u8>>]) -> Vec<u8> {
 }
 
 #[test]
-fn a_pipeline_of_both_forms_is_decoded_in_order() {
+fn a_pipeline_of_multibulk_and_inline_commands_is_decoded_in_order() {
     let input =
         b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\nPING 'a b'\r\n\r\n*0\r\n*-1\r\nPING\n*1\r\n$0\r\n\r\n";
     let expected: Vec<Vec<Vec<u8>>> = vec![

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn of_commands_that_are_answered_together_the_one_that_walks_is_slow() {
+    fn among_commands_that_complete_together_a_keyspace_scan_is_logged_as_slow() {
         let mut unanswered = noted(&["GET a", "SET b 1", "KEYS *", "GET c", "GET d"], true);
         assert_eq!([unanswered.answered(4, false), unanswered.answered(9, true)], [4, 4]);
         assert_eq!(slow(&unanswered, 4, MS), ["KEYS *"]);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deep_pipeline_keeps_only_the_arguments_of_what_can_be_slow() {
+    fn a_deep_pipeline_keeps_arguments_only_of_likely_slow_commands_up_to_a_limit() {
         let unanswered = noted(&[vec!["GET key"; 2], vec!["KEYS *"; 5000]].concat(), false);
         assert!(unanswered.words.len() < BYTES_MAX + 100);
         let all = slow(&unanswered, 5002, Duration::ZERO);

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn short_stays_raise_the_threshold_up_to_a_limit_and_a_long_stay_resets_it() {
+    fn a_quick_return_to_the_main_thread_doubles_the_migration_threshold_up_to_a_limit() {
         let mut placement = MigrationPolicy::default();
         for expected in [128, 256, 512, 1024, 2048, 4096, 4096] {
             placement =

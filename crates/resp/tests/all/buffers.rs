@@ -135,7 +135,7 @@ fn a_hung_reader_causes_no_error_for_others_and_is_closed_only_when_its_memory_i
 }
 
 #[test]
-fn far_beyond_the_pool_a_reply_that_the_node_has_admitted_is_still_sent() {
+fn an_admitted_reply_is_sent_even_if_the_buffer_pool_is_far_over_its_limit() {
     let (mut world, pool) = world();
     world.fake.put(b"k", Bytes::from(vec![b'v'; 30 * MB]));
     while pool.used() <= pool.ceiling() {
@@ -228,7 +228,7 @@ fn random_pipelines_complete_within_the_bound_beside_hung_readers_and_a_stalling
 }
 
 #[test]
-fn loaders_that_read_last_cost_only_their_replies_and_outlast_a_stalled_node() {
+fn bulk_loads_that_read_replies_last_stay_within_the_pool_and_survive_a_node_stall() {
     const COMMANDS: usize = 300_000;
     let (mut world, pool) = world();
     let input = set(100).repeat(COMMANDS);

@@ -28,7 +28,7 @@ fn talk<F: Future>(work: impl FnOnce(Client) -> F) -> F::Output {
 }
 
 #[test]
-fn values_of_both_versions_come_back() {
+fn the_client_decodes_resp2_and_resp3_replies() {
     talk(async |mut client| {
         assert_eq!(client.call(["PING"]).await.unwrap(), Value::Simple("PONG".into()));
         assert_eq!(client.call(["GET", "k"]).await.unwrap(), Value::Nil);

@@ -62,7 +62,7 @@ fn figure(world: &mut TestHarness, name: &str) -> usize {
 }
 
 #[test]
-fn a_member_that_reads_its_data_back_says_so_until_it_has_them() {
+fn a_loading_node_replies_loading_to_data_commands_until_its_data_is_loaded() {
     let mut world = TestHarness::new(Options::default());
     world.fake.is_loading.set(true);
     let link = world.connect();
@@ -113,7 +113,7 @@ fn a_command_that_redis_serves_while_loading_waits_for_the_data() {
 }
 
 #[test]
-fn an_unlocked_node_lets_default_do_everything_also_when_it_learns_of_its_users_late() {
+fn on_an_unlocked_node_the_default_user_keeps_all_permissions_after_an_acl_change() {
     for (is_unlocked, expected) in [(true, &b"+OK\r\n"[..]), (false, b"-NOPERM ")] {
         let password = Some("file".to_owned());
         let mut world = TestHarness::new(Options { password, is_unlocked, ..Options::default() });
@@ -242,7 +242,7 @@ fn a_client_that_does_not_read_costs_bounded_memory() {
 }
 
 #[test]
-fn local_answers_behind_an_awaited_one_cost_bounded_memory() {
+fn replies_queued_behind_a_pending_reply_use_bounded_memory() {
     let (mut world, link) = world();
     world.fake.hold();
     let mut input = b"GET k\r\n".to_vec();
@@ -271,7 +271,7 @@ fn no_more_commands_are_submitted_than_the_pipeline_holds() {
 }
 
 #[test]
-fn a_command_that_reads_or_writes_as_its_arguments_say_frees_as_much_memory_as_it_took() {
+fn long_pipelines_that_mix_sort_and_sort_store_are_answered_completely() {
     let (mut world, link) = world();
     let (read, write) = (b"SORT l\r\n".as_slice(), b"SORT l STORE x\r\n".as_slice());
     for pipeline in [&[read, write][..], &[write, read, read]] {
@@ -335,7 +335,7 @@ fn a_pipeline_that_is_written_whole_before_it_is_read_is_answered() {
 }
 
 #[test]
-fn a_connection_with_too_little_unread_to_be_closed_does_not_count() {
+fn a_connection_with_few_unread_reply_bytes_is_not_counted_in_mem_clients_normal() {
     let (mut world, other) = world();
     world.fake.put(b"k", Bytes::from(vec![b'v'; 3_900]));
     let link = world.connect();
@@ -374,7 +374,7 @@ fn a_command_that_is_too_large_is_refused_and_the_connection_stays_open() {
 }
 
 #[test]
-fn the_last_words_reach_a_client_that_is_still_writing() {
+fn a_protocol_error_reaches_a_client_that_is_still_writing() {
     let (mut world, link) = world();
     let input = [format!("*1\r\n${}\r\n", REFUSED_BYTES_MAX + 1).as_bytes(), &vec![b'x'; 10 << 20]]
         .concat();
@@ -387,7 +387,7 @@ fn the_last_words_reach_a_client_that_is_still_writing() {
 }
 
 #[test]
-fn a_transaction_beyond_half_of_the_pool_is_refused_and_noted() {
+fn a_transaction_above_half_of_the_buffer_pool_is_refused_and_the_refusal_recorded() {
     let buffers = Pool::with_limit(2 * COMMAND_BYTES_MAX);
     let mut world = TestHarness::new(Options { buffers: buffers.clone(), ..Options::default() });
     let link = world.connect();
@@ -499,7 +499,7 @@ fn large_dumps_restores_and_lists_are_left_to_the_worker_and_keep_their_order() 
 }
 
 #[test]
-fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_transaction_or_a_pipeline() {
+fn restore_payloads_that_add_up_in_a_transaction_or_pipeline_use_the_worker_thread() {
     let (mut world, link) = world();
     let payload = |bytes| quorate_rdb::dump(&[quorate_rdb::ValuePiece::String(vec![b'x'; bytes])]);
     let [restore, long] =
@@ -520,7 +520,7 @@ fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_transaction
 }
 
 #[test]
-fn many_channels_are_subscribed_in_several_polls_and_all_or_none() {
+fn subscribe_with_many_channels_is_all_or_nothing_and_spans_several_polls() {
     let mut world = TestHarness::new(Options::default());
     let (link, publisher) = (world.connect_with(1 << 20), world.connect());
     let names: Vec<String> = (1..=3000).map(|n| format!("{n:04}")).collect();
@@ -543,7 +543,7 @@ fn many_channels_are_subscribed_in_several_polls_and_all_or_none() {
 }
 
 #[test]
-fn nothing_is_popped_for_a_client_that_has_gone_however_much_it_sent_behind() {
+fn blpop_pops_nothing_for_a_disconnected_client_however_much_input_follows_it() {
     let value = vec![b'v'; 100_000];
     for behind in [0, 1, 100, 400] {
         let (mut world, worker) = world();

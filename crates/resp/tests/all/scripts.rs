@@ -206,7 +206,7 @@ macro_rules! scripts {
 
         #[test]
         #[expect(clippy::disallowed_methods, reason = "test scripts are files of the repository")]
-        fn every_script_is_replayed() {
+        fn every_resp_file_in_testscripts_has_a_test() {
             let known = [$(concat!(stringify!($name), ".resp")),*];
             let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts");
             for entry in std::fs::read_dir(folder).unwrap() {

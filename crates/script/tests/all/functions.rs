@@ -87,7 +87,7 @@ fn a_call_into_a_large_library_is_about_as_much_work_as_a_script() {
 }
 
 #[test]
-fn a_vm_needs_the_code_only_if_no_other_has_compiled_it() {
+fn a_vm_needs_the_source_of_a_library_only_if_no_other_vm_has_compiled_it() {
     let mut node = Node::new();
     let library = node.load("redis.register_function('f', function() return 1 end)");
     assert_eq!(Node { compiled: node.compiled, ..Node::new() }.call(&library), "1");
@@ -101,7 +101,7 @@ fn a_vm_needs_the_code_only_if_no_other_has_compiled_it() {
 }
 
 #[test]
-fn a_top_level_that_never_ends_is_ended_and_leaves_the_vm_as_it_was() {
+fn loading_a_library_that_loops_forever_times_out_and_leaves_the_vm_usable() {
     // The long string makes each instruction count as much work.
     const ENDLESS: &str = "local text = ('x'):rep(1e5) while true do end";
     let mut node = Node::new();
@@ -121,7 +121,7 @@ fn a_top_level_that_never_ends_is_ended_and_leaves_the_vm_as_it_was() {
 }
 
 #[test]
-fn descriptions_are_counted_although_they_share_one_string() {
+fn each_function_description_counts_towards_the_library_size_even_if_shared() {
     let error = Node::new().try_load(
         "local text = ('x'):rep(1e6)
          for n = 1, 1e4 do

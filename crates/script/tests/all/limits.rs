@@ -305,7 +305,7 @@ fn what_a_script_logs_reaches_the_host() {
 }
 
 #[test]
-fn a_reply_for_which_a_script_has_no_memory_is_refused_and_small_ones_never_add_up() {
+fn a_huge_redis_call_reply_exceeds_the_script_memory_but_many_small_replies_do_not() {
     let mut machine = Interpreter::new(Limits::of_memory(8 * 1024 * 1024));
     let mut run = |script: &str| run(&mut machine, script, &mut MockHost::default()).unwrap();
     let said = run("return #redis.call('lrange', 'large', '0', '-1')");

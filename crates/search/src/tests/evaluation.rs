@@ -63,7 +63,7 @@ fn an_undefined_distance_is_the_farthest_and_ties_prefer_the_first_key() {
 }
 
 #[test]
-fn a_document_that_exceeds_the_budget_can_be_offered_again() {
+fn a_document_that_exceeds_the_work_budget_can_be_retried_and_is_counted_once() {
     let definition = define(SCHEMA).unwrap();
     let words = "word, ".repeat(500) + "last";
     let zeros = "0".repeat(3000);

@@ -41,7 +41,7 @@ fn rare_words_repeated_words_and_short_documents_come_first() {
 
 /// The store of `LangGraph` for JavaScript takes the first match as the item of a namespace.
 #[test]
-fn a_namespace_comes_before_its_children_and_before_other_forms_of_its_name() {
+fn an_exact_match_ranks_above_longer_dotted_names_and_stemmed_matches() {
     for other in ["team.ada", "team.ada.notes", "team.it", "teams"] {
         assert_eq!(order(&[other, "team"], "(@t:(team))", ""), [1, 0], "{other}");
     }

@@ -6,7 +6,7 @@ use crate::limits::WORD_BYTES_MAX;
 use crate::text;
 
 #[test]
-fn words_and_tags_ignore_case_in_every_script() {
+fn words_and_tags_ignore_case_in_latin_cyrillic_and_greek_text() {
     for (query, stored) in [("österreich", "Österreich"), ("МОСКВА", "Москва"), ("οδος", "ΟΔΟΣ")]
     {
         let prefix: String = query.chars().take(3).collect();
@@ -21,7 +21,7 @@ fn words_and_tags_ignore_case_in_every_script() {
 
 /// A change of this checksum changes the postings, and therefore needs a new cluster format.
 #[test]
-fn the_folding_table_is_fixed_and_keeps_each_character_on_its_side_of_ascii() {
+fn case_folding_is_fixed_and_never_maps_between_ascii_and_non_ascii() {
     let mut checksum = 0_u64;
     for character in '\0'..='\u{1ffff}' {
         let folded = String::from_utf8(fold(character.to_string().as_bytes())).unwrap();

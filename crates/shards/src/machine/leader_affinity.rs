@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_needs_more_traffic_than_keeping_the_leadership() {
+    fn a_leadership_transfer_needs_a_sustained_90_percent_of_writes_from_one_node() {
         for (rates, seconds, expected) in [
             ([10, 90], 10, (Some(2), true)),
             ([10, 90], 8, (Some(2), false)),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_node_outlasts_a_short_pause() {
+    fn affinity_to_the_node_with_the_most_writes_survives_a_short_pause_in_writes() {
         let affinity = &mut AffinityTracker::default();
         run(affinity, 2, [0, 100], 10);
         assert_eq!(run(affinity, 2, [0, 0], 16).0, Some(2));

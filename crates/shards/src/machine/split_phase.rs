@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_child_enters_the_map_only_if_it_serves_and_no_adoption_was_requested() {
+    fn a_child_enters_the_shard_map_only_if_it_serves_and_was_not_abandoned() {
         let plan = Split {
             number: 2,
             parent: ShardId::ROOT,

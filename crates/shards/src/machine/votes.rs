@@ -199,7 +199,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_shard_waits_until_the_root_has_finished_its_swap() {
+    fn a_shard_changes_no_members_while_the_root_group_is_swapping_voters() {
         let overview = ClusterOverview { is_root_swapping: true, ..overview("A B C D", "") };
         assert_eq!(step_with(&overview, "A B C d"), "");
     }
@@ -240,7 +240,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_step_that_may_be_refused_comes_last() {
+    fn a_promotion_or_the_removal_of_a_failed_voter_precedes_other_membership_changes() {
         assert_eq!(step("A C D E", "A B C d"), "Promote d");
         assert_eq!(step("A", "A B C!"), "Remove c");
     }

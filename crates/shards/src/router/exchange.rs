@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_does_not_depend_on_a_relay_that_it_cannot_wake() {
+    fn releasing_batches_wakes_a_sleeping_relay_even_if_another_relay_has_not_started() {
         let [sleeping, starting] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
         let woken = Arc::new(WakeFlag::default());
         sleeping.lock().relay_waker = Some(Waker::from(Arc::clone(&woken)));

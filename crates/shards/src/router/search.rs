@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_shard_neither_hides_the_owner_nor_makes_the_index_seem_missing() {
+    fn a_failed_shard_fails_a_search_only_if_no_other_shard_has_the_index() {
         let failed = Err(Error::not_applied("no leader"));
         let found = Ok(Reply::Array(vec![Reply::Int(0)]));
         assert_eq!(merge(RequestKind::Read, vec![failed.clone(), found.clone()]), found);

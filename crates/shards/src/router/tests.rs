@@ -142,7 +142,7 @@ fn a_partly_failed_divided_write_has_an_unknown_outcome() {
 }
 
 #[test]
-fn a_gathered_write_is_sent_ahead_of_a_read_or_after_a_timeout() {
+fn a_write_held_for_group_commit_is_sent_when_its_client_reads_or_after_a_timeout() {
     let mut world = Fixture::new(1, 3);
     let mut client = world.open();
     let mut others = Vec::from_iter((0..16).map(|_| world.open()));

@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn another_request_a_full_batch_or_many_writes_end_the_round() {
+    fn a_non_write_request_a_full_batch_or_many_writes_end_the_group_commit_wait() {
         let mut rounds = with_in_flight(48);
         assert!(write(&mut rounds, 1, 1));
         rounds.on_request();

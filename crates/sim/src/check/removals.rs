@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_demotion_is_reported_but_a_swap_is_not_while_the_placement_lists_more_nodes() {
+    fn demoting_a_voter_before_its_replacement_votes_is_reported_but_a_swap_is_not() {
         let before = rows([true, true, true, false]);
         let after = |votes| GroupMembership {
             members: rows(votes),

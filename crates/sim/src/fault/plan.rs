@@ -674,7 +674,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_is_drawn_by_some_seed() {
+    fn every_fault_kind_except_exit_is_planned_by_some_seed() {
         let host_set =
             HostSet { shards: 2, growth: GrowthMode::Drawn, ..HostSet::new(5, 2, 4, false) };
         let drawn = |seed| {

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_repeat_and_differ_by_label_and_seed() {
+    fn random_numbers_repeat_only_for_the_same_seed_and_label() {
         let draw = |seed, label| {
             let mut random = Random::new(seed, label);
             (0..8).map(|_| random.bits()).collect::<Vec<_>>()

@@ -58,7 +58,7 @@ fn same_seed_produces_the_same_trace() {
 }
 
 #[test]
-fn another_seed_gives_another_order() {
+fn a_different_seed_schedules_tasks_in_a_different_order() {
     let (one, two) = (race(1), race(2));
     assert_ne!(one.0, two.0);
     assert_ne!(one.1, two.1);

@@ -162,7 +162,7 @@ fn three_nodes_elect_a_leader_with_the_longest_tick_whoever_starts_the_cluster()
 
 /// The successor is paused for less than the election timeout of twelve seconds.
 #[test]
-fn a_transfer_with_the_longest_tick_is_tried_for_longer_than_an_election_timeout() {
+fn a_leadership_transfer_with_one_second_ticks_waits_for_a_paused_target() {
     let longest = |_: &NodeSpec, config: &mut Config| config.pace.tick = Duration::from_secs(1);
     let mut sim = Sim::unstarted(1, 3, |_| (), longest, |_| ());
     (1..=3).for_each(|number| sim.start(number));

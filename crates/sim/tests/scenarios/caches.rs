@@ -350,7 +350,7 @@ fn no_outdated_value_stays_in_a_cache_whatever_happens_to_its_node() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_node_that_lets_its_clients_keep_their_caches_is_found() {
+fn a_node_that_fails_to_invalidate_client_side_caches_is_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     for (bug, fault) in [

@@ -237,7 +237,7 @@ fn a_snapshot_resumes_after_a_link_that_breaks_or_is_cut_for_a_while() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_snapshot_that_resumes_behind_lost_pieces_is_not_installed() {
+fn a_resumed_snapshot_that_skipped_lost_chunks_is_rejected_and_sent_again() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     plant(Some(PlantedBug::ResumeSkipsLostPieces));
@@ -274,7 +274,7 @@ fn the_log_is_kept_for_a_minute_for_a_member_that_accepts_no_entries() {
 
 /// Hundreds of entries are written per round trip, so the member always lags by that many.
 #[test]
-fn a_distant_member_gets_its_vote_under_many_writes() {
+fn a_high_latency_learner_is_promoted_despite_constant_lag_under_write_load() {
     let mut sim = alone(EngineKind::Memory, 2, 0, |_, _| ());
     sim.world.wire().set_rate(sim.host(1), sim.host(2), None);
     sim.world.wire().set_distance(sim.host(1), sim.host(2), Duration::from_millis(110));

@@ -124,7 +124,7 @@ fn check_absolute_times(sim: &mut Sim, node: u64) -> i64 {
 }
 
 #[test]
-fn after_a_correction_absolute_times_follow_the_wall_clock_and_earlier_ttls_stay() {
+fn after_a_clock_step_absolute_times_follow_the_clock_and_existing_ttls_are_kept() {
     for (seed, (nodes, step_ms)) in (0..).zip([
         (1, -TWO_HOURS_MS),
         (1, 4 * TWO_HOURS_MS),

@@ -256,7 +256,7 @@ fn play(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Vec<Violati
 }
 
 #[test]
-fn only_an_element_whose_delivery_a_death_interrupts_is_lost_and_none_is_delivered_twice() {
+fn popped_elements_are_never_duplicated_and_lost_only_if_a_node_dies_mid_delivery() {
     let runs = [
         (EngineKind::Memory, 0, Fault::CutOff),
         (EngineKind::Disk, 2, Fault::CutOff),

@@ -50,7 +50,7 @@ fn settle(sim: &mut Sim) {
 }
 
 #[test]
-fn a_flood_is_never_refused_and_leaves_the_cache_nearly_full() {
+fn writes_beyond_the_memory_limit_all_succeed_and_leave_the_cache_nearly_full() {
     for (engine, writer) in ENGINES.into_iter().flat_map(|engine| [(engine, 1), (engine, 2)]) {
         let (mut sim, _) = limited(engine);
         choose(&mut sim, "allkeys-random");
@@ -92,7 +92,7 @@ fn scripts_and_forwarded_pipelines_that_exceed_the_reserve_wait_and_are_not_refu
 }
 
 #[test]
-fn keys_that_only_a_follower_reads_stay_also_through_an_election() {
+fn lru_keeps_keys_that_are_read_only_on_a_follower_even_across_an_election() {
     for engine in ENGINES {
         let (mut sim, _) = limited(engine);
         choose(&mut sim, "allkeys-lru");

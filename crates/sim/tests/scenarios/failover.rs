@@ -77,7 +77,7 @@ fn cut_off(sim: &Sim, number: u64) {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_closes_connections_that_wait_and_others_after_an_error() {
+fn an_isolated_leader_disconnects_blocked_clients_subscribers_and_failed_writers() {
     let mut sim = Sim::new(1, 3);
     let leader = sim.leader().unwrap();
     let leaving = [
@@ -110,7 +110,7 @@ fn a_leader_that_is_cut_off_closes_connections_that_wait_and_others_after_an_err
 }
 
 #[test]
-fn a_client_for_which_an_element_may_have_been_popped_is_kept_until_it_has_it() {
+fn an_isolated_follower_keeps_a_blpop_client_connected_until_it_gets_its_element() {
     let mut sim = Sim::new(2, 3);
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
@@ -129,7 +129,7 @@ fn a_client_for_which_an_element_may_have_been_popped_is_kept_until_it_has_it() 
 }
 
 #[test]
-fn a_leader_that_is_cut_off_keeps_a_client_for_which_its_last_entry_pops() {
+fn an_isolated_leader_stays_connected_to_a_blpop_client_whose_pop_may_commit() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     let worker = Client::of(&mut sim, leader, &[&["BLPOP", "q", "0"]]);
@@ -231,7 +231,7 @@ fn write_much(sim: &mut Sim, leader: u64) {
 }
 
 #[test]
-fn a_new_member_is_not_offered_and_answers_no_stale_read_before_it_has_the_data() {
+fn a_new_member_is_not_advertised_and_serves_no_stale_read_until_it_has_data() {
     let mut sim = Sim::with_spares(7, 3, 1);
     let leader = sim.leader().unwrap();
     write_much(&mut sim, leader);
@@ -242,7 +242,7 @@ fn a_new_member_is_not_offered_and_answers_no_stale_read_before_it_has_the_data(
 }
 
 #[test]
-fn a_restarted_member_is_not_offered_and_answers_no_stale_read_before_it_has_the_data() {
+fn a_restarted_member_is_not_advertised_and_serves_no_stale_read_until_it_has_data() {
     let mut sim = Sim::new(8, 3);
     let leader = sim.leader().unwrap();
     let away = leader % 3 + 1;
@@ -255,7 +255,7 @@ fn a_restarted_member_is_not_offered_and_answers_no_stale_read_before_it_has_the
 }
 
 #[test]
-fn a_member_that_falls_behind_is_not_offered_until_it_has_caught_up() {
+fn a_lagging_member_is_not_advertised_as_a_replica_until_it_catches_up() {
     let mut sim = Sim::with(9, 3, |_| (), |_, config| config.segment_bytes = 256 * 1024, |_| ());
     let leader = sim.leader().unwrap();
     let (stuck, sound) = (leader % 3 + 1, (leader + 1) % 3 + 1);

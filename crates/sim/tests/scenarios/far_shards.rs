@@ -60,7 +60,7 @@ pub(crate) fn far_end(sim: &mut Sim) -> u64 {
 }
 
 #[test]
-fn subscribers_with_and_without_a_member_hear_each_event_of_a_split_once() {
+fn subscribers_on_different_nodes_get_each_keyspace_event_once_during_a_split() {
     let (mut sim, mut keys) = (four_machines(), Vec::new());
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).0, ok());
     let asked = [3, 4].map(|number| subscribe(&mut sim, number, "__keyevent@0__:set"));
@@ -108,7 +108,7 @@ fn commands_scripts_and_requests_reach_a_shard_on_other_machines() {
 }
 
 #[test]
-fn a_link_that_breaks_during_a_script_costs_no_acknowledged_message_and_no_subscriber() {
+fn subscribers_stay_connected_and_miss_no_acknowledged_message_if_a_link_breaks() {
     let mut sim = with_a_far_shard();
     let subscribers = [1, 4].map(|number| Client::of(&mut sim, number, &[&["SUBSCRIBE", "news"]]));
     let script = "return redis.call('PUBLISH', 'news', ARGV[1])";
@@ -128,7 +128,7 @@ fn a_link_that_breaks_during_a_script_costs_no_acknowledged_message_and_no_subsc
 }
 
 #[test]
-fn a_wait_for_one_replica_needs_no_connection_to_a_shard_on_other_machines() {
+fn wait_counts_the_replicas_of_a_shard_on_other_nodes() {
     let mut sim = with_a_far_shard();
     assert_eq!(sim.ask(4, &["SET", KEY, "v"]).0, ok());
     sim.run_for(3 * SECOND);

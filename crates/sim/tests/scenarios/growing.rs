@@ -249,7 +249,7 @@ fn is_refused(sim: &mut Sim, words: &str, why: &str) {
 }
 
 #[test]
-fn a_cluster_without_shards_grows_to_four_while_its_clients_stay() {
+fn growing_to_four_shards_preserves_connections_watches_and_leases() {
     let sim = &mut three(2, 0, |_, _| ());
     let mut watcher = WakeCheckedStream::of_all(sim, 3);
     let lease = sim.run(1, &LeaseGrant { ttl: 25, id: 0 }).id;
@@ -331,7 +331,7 @@ fn a_busy_slot_gets_a_shard_of_its_own() {
 }
 
 #[test]
-fn three_machines_become_six_with_one_more_shard_and_three_again() {
+fn a_cluster_scales_to_six_nodes_adds_a_shard_and_shrinks_to_three_under_load() {
     let sim = &mut three(4, 3, |_, _| ());
     let mut load = Load::start(sim);
     assert_eq!(load.order(sim, 2, "BALANCE"), Frame::Array(Vec::new()));
@@ -379,7 +379,7 @@ fn the_first_split_is_refused_while_any_precondition_fails() {
 }
 
 #[test]
-fn growth_considers_only_splittable_data_and_counts_each_expiry_once() {
+fn growth_splits_database_0_evenly_and_counts_each_expired_key_once() {
     let sim = &mut three(1, 0, |_, config| config.scrub_every = Duration::from_hours(24));
     sim.cluster.watch().set_hashing(HashFrequency::Never);
     let lines = [OpenConnection::to(sim, 1), OpenConnection::after(sim, 1, &["SELECT 1"])];
@@ -417,7 +417,7 @@ fn more_than_half_full(shards: u16) -> Sim {
 }
 
 #[test]
-fn a_full_cluster_is_told_the_limit_for_its_first_split_and_a_cache_evicts_if_forced() {
+fn a_first_split_without_enough_memory_is_refused_unless_forced_on_a_cache() {
     let sim = &mut more_than_half_full(0);
     is_refused(sim, "GROW 2 FORCE", "`quorate config set max-memory 24mb`");
     OpenConnection::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
@@ -430,7 +430,7 @@ fn a_full_cluster_is_told_the_limit_for_its_first_split_and_a_cache_evicts_if_fo
 }
 
 #[test]
-fn a_split_by_slots_is_refused_if_it_would_evict_unlisted_keys() {
+fn a_split_by_slots_is_refused_if_it_would_evict_keys_not_declared_as_cache() {
     let sim = &mut more_than_half_full(1);
     OpenConnection::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
     watch_for(sim, 1);

@@ -129,7 +129,7 @@ impl AdminOp {
 }
 
 #[test]
-fn the_first_split_ends_whichever_disk_operation_of_a_learner_fails() {
+fn the_first_split_completes_whichever_disk_operation_of_a_learner_fails() {
     let change =
         AdminOp { words: "GROW 1", dir: "/data/shards", is_of_deletion: false, shards_after: 1 };
     change.fail_each_operation(|engine| with_keys(1, engine, 0), &[1, 2, 3]);
@@ -143,7 +143,7 @@ fn a_shard_splits_whichever_disk_operation_of_a_learner_fails() {
 }
 
 #[test]
-fn a_member_is_deleted_whichever_disk_operation_fails() {
+fn a_moved_shards_old_replica_is_deleted_whichever_disk_operation_fails() {
     let begin = |engine| {
         let mut sim = with_keys(1, engine, 2);
         assert_eq!(order(&mut sim, "BALANCE"), Frame::Array(Vec::new()));
@@ -312,12 +312,12 @@ fn a_cluster_of_an_earlier_format_that_stops_in_a_split_upgrades_by_a_full_resta
 }
 
 #[test]
-fn no_read_overtakes_a_split() {
+fn a_member_that_applies_a_split_late_serves_no_stale_read() {
     assert!(a_late_member_reads_nothing_old(1));
 }
 
 #[test]
-fn the_parent_keeps_the_keys_and_not_the_slots_of_a_child_that_cannot_begin() {
+fn a_stuck_child_shards_slots_return_only_by_adoption_and_no_key_is_lost() {
     assert!(no_timeout_gives_slots_back(1) && an_adoption_finds_all_keys(1));
 }
 

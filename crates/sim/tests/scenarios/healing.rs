@@ -102,7 +102,7 @@ fn an_unreachable_voter_becomes_a_spare_that_is_later_promoted_or_removed() {
 }
 
 #[test]
-fn a_rolling_restart_moves_no_vote_although_it_takes_longer_than_the_policy_waits() {
+fn a_rolling_restart_longer_than_the_replacement_timeout_replaces_no_voter() {
     let mut sim = with_a_spare("", |_, _| ());
     for number in [2, 3, 2, 3, 4, 1] {
         sim.stop(number, KillMode::Process);

@@ -234,7 +234,7 @@ fn reads_wait_for_their_turn_on_a_slow_disk_but_fail_quickly_on_a_stalled_disk()
 }
 
 #[test]
-fn a_cold_read_that_has_waited_for_a_long_write_still_gets_its_time_for_the_disk() {
+fn waiting_for_a_long_write_does_not_count_towards_a_disk_reads_timeout() {
     let look = |spec: &mut NodeSpec| {
         spec.engine = EngineKind::Disk;
         spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), &["long-entries"]));
@@ -288,7 +288,7 @@ fn where_there_is_no_other_member_no_read_waits_for_a_long_write() {
 
 /// The number of elements that these commands remove depends on the data, not on their arguments.
 #[test]
-fn a_write_leaves_the_event_loop_if_it_removes_thousands_of_elements_but_not_a_few() {
+fn only_writes_that_remove_thousands_of_elements_run_on_a_worker_thread() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
     let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
     let only = sim.leader().unwrap();
@@ -331,7 +331,7 @@ fn a_write_leaves_the_event_loop_if_it_removes_thousands_of_elements_but_not_a_f
 
 /// These reads are ordered between the writes of one entry, so they execute on the same thread.
 #[test]
-fn reads_behind_a_long_write_are_answered_with_it() {
+fn reads_pipelined_around_a_long_write_see_exactly_the_preceding_writes() {
     ENGINES.into_iter().for_each(reads_behind);
 }
 

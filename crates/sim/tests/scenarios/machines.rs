@@ -68,7 +68,7 @@ fn a_leader_refuses_writes_that_exceed_the_memory_of_the_fullest_node() {
 }
 
 #[test]
-fn a_small_machine_holds_the_shards_to_its_limit_but_not_long_after_it_has_died() {
+fn the_smallest_nodes_memory_limit_applies_until_it_has_been_dead_for_30_seconds() {
     let mut sim = with_limits([4, 4, 1]);
     let taken = fill(&mut sim, 1, &TAGS);
     assert!((LIMIT * 3 / 4..LIMIT * 5 / 4).contains(&taken), "{taken}");
@@ -124,7 +124,7 @@ fn keys_that_got_a_ttl_later_are_evicted_to_free_memory_for_another_shard() {
 }
 
 #[test]
-fn keys_without_a_ttl_keep_to_the_limit_of_a_follower() {
+fn a_followers_lower_memory_limit_caps_keys_that_volatile_lru_cannot_evict() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     sim.group = ShardId(1);
@@ -191,7 +191,7 @@ fn a_busy_shard_displaces_the_cold_keys_of_a_smaller_shard() {
 }
 
 #[test]
-fn a_renewed_lock_beside_a_backlog_outlasts_pages_that_nobody_reads() {
+fn volatile_lru_evicts_unread_keys_rather_than_a_lock_that_is_being_renewed() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     let (lock, page) = (format!("{}lock", TAGS[0]), "x".repeat(100_000));
@@ -207,7 +207,7 @@ fn a_renewed_lock_beside_a_backlog_outlasts_pages_that_nobody_reads() {
 }
 
 #[test]
-fn many_small_keys_without_a_ttl_do_not_protect_the_large_ones_that_have_one() {
+fn volatile_lru_evicts_large_keys_hidden_among_many_small_keys_without_a_ttl() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     send(&mut sim, 1, (0..2000).map(|n| format!("SET {}small{n} 1", TAGS[0])));
@@ -220,7 +220,7 @@ fn many_small_keys_without_a_ttl_do_not_protect_the_large_ones_that_have_one() {
 }
 
 #[test]
-fn nothing_is_evicted_for_the_old_data_of_a_machine_that_comes_back() {
+fn stale_data_on_a_returning_node_causes_no_eviction() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
     write_most(&mut sim, TAGS[0]);
@@ -262,7 +262,7 @@ fn without_shards() -> Sim {
 }
 
 #[test]
-fn only_commands_that_a_sharded_cluster_would_refuse_are_counted() {
+fn cross_slot_statistics_count_only_commands_that_sharding_would_refuse() {
     let mut sim = without_shards();
     let mut counted = |lines: &str| {
         let count = |sim: &Sim| sim.statuses().iter().map(|it| it.cross_slot.count).sum::<u64>();
@@ -300,7 +300,7 @@ fn only_commands_that_a_sharded_cluster_would_refuse_are_counted() {
 }
 
 #[test]
-fn the_leader_knows_the_obstacles_of_all_members_also_after_they_have_restarted() {
+fn the_leader_learns_what_prevents_sharding_on_each_member_even_after_restarts() {
     let mut sim = without_shards();
     let obstacles = |sim: &Sim| sim.leader().map(|it| sim.node(it).obstacles_to_shards());
     send(&mut sim, 2, ["SUNION s t", "SUNION s t", "MSET a 1 b 2"].map(str::to_owned));

@@ -75,7 +75,7 @@ fn assert_within_the_ceiling(sim: &mut Sim) {
 }
 
 #[test]
-fn a_script_that_has_taken_a_job_in_a_full_store_puts_it_elsewhere_and_a_producer_is_refused() {
+fn at_the_memory_limit_a_script_may_move_a_job_but_not_add_a_job() {
     let take =
         "local job = redis.call('RPOP', 'waiting') redis.call('LPUSH', 'working', job) return job";
     let add = "redis.call('INCR', 'id') return redis.call('LPUSH', 'waiting', 'new')";
@@ -98,7 +98,7 @@ fn a_script_that_has_taken_a_job_in_a_full_store_puts_it_elsewhere_and_a_produce
 }
 
 #[test]
-fn scripts_that_begin_with_a_deletion_fill_the_reserve_and_then_change_nothing() {
+fn scripts_that_delete_first_may_exceed_maxmemory_until_the_reserve_is_used_up() {
     let grow = "redis.call('RPOP', 'jobs') return redis.call('SETRANGE', KEYS[1], 499999, 'x')";
     for engine in ENGINES {
         let (mut sim, nodes) = limited(engine);
@@ -162,7 +162,7 @@ fn a_transaction_that_makes_too_much_data_is_refused_as_a_whole() {
 }
 
 #[test]
-fn scripts_take_only_their_share_of_the_memory_and_one_in_use_stays() {
+fn the_script_cache_is_bounded_and_keeps_a_recently_used_script() {
     let (mut sim, _) = limited(EngineKind::Memory);
     let sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
     assert_eq!(sim.ask(2, &["EVAL", "return 1", "0"]).0, Frame::Int(1));
@@ -177,7 +177,7 @@ fn scripts_take_only_their_share_of_the_memory_and_one_in_use_stays() {
 }
 
 #[test]
-fn blocked_readers_of_groups_stay_within_the_ceiling_when_they_are_woken() {
+fn woken_xreadgroup_clients_are_refused_rather_than_exceed_the_memory_ceiling() {
     const ENTRIES: usize = 5000;
     for engine in ENGINES {
         let (mut sim, nodes) = limited(engine);
@@ -207,7 +207,7 @@ fn blocked_readers_of_groups_stay_within_the_ceiling_when_they_are_woken() {
 }
 
 #[test]
-fn a_push_that_ends_beyond_the_ceiling_serves_its_blocked_clients_before_a_later_pop() {
+fn a_push_that_exceeds_the_memory_ceiling_serves_blocked_clients_before_later_pops() {
     let large = "v".repeat(8 << 20);
     let padded =
         |push: &str| ["MULTI", push, &format!("SET pad {large}"), "EXEC"].map(String::from);
@@ -238,7 +238,7 @@ fn a_push_that_ends_beyond_the_ceiling_serves_its_blocked_clients_before_a_later
 }
 
 #[test]
-fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries() {
+fn blocked_clients_that_do_not_fit_in_the_log_entry_of_a_push_are_served_later() {
     const CLIENTS: usize = 100;
     let large = "v".repeat(900_000);
     let reads = |n| format!("XREADGROUP GROUP g{n} c BLOCK 0 STREAMS s >");
@@ -298,7 +298,7 @@ fn a_leader_that_refuses_or_skips_blocked_clients_left_unserved_by_an_entry_is_f
 }
 
 #[test]
-fn a_forwarded_write_is_not_refused_for_the_clients_that_its_batch_has_woken() {
+fn forwarded_writes_get_no_oom_error_after_a_push_wakes_many_blmove_clients() {
     for (engine, clients) in ENGINES.into_iter().flat_map(|it| [(it, 8), (it, 100)]) {
         let (mut sim, [leader, follower]) = limited(engine);
         let moves = |n| format!("BLMOVE q{n} q{} LEFT RIGHT 0", n + 1);
@@ -327,7 +327,7 @@ fn a_forwarded_batch_that_fills_the_store_serves_a_blocked_client_before_its_lat
 
 /// The copy can run only after the blocked client's pop, which frees the memory that the push used.
 #[test]
-fn a_write_that_is_refused_either_way_lets_no_later_pop_overtake_a_blocked_client() {
+fn an_oom_error_between_a_push_and_a_pop_lets_no_pop_overtake_a_blocked_client() {
     for write in ["COPY large to", "EVAL return(redis.call('copy','large','to')) 0"] {
         let (mut sim, [leader, follower]) = limited(EngineKind::Memory);
         send(&mut sim, leader, [format!("SETRANGE large {} x", LIMIT - 300_000)]);
@@ -343,7 +343,7 @@ fn a_write_that_is_refused_either_way_lets_no_later_pop_overtake_a_blocked_clien
 }
 
 #[test]
-fn a_blocked_client_is_not_refused_because_writes_before_its_push_were() {
+fn a_blocked_client_is_served_although_writes_before_the_push_got_oom_errors() {
     for engine in ENGINES {
         let (mut sim, [leader, follower]) = limited(engine);
         send(&mut sim, leader, ["SETRANGE large 7000000 v".to_owned()]);
@@ -379,7 +379,7 @@ fn writes_continue_while_many_blocked_clients_are_refused() {
 }
 
 #[test]
-fn a_write_that_fits_is_not_refused_because_later_ones_of_its_batch_are() {
+fn a_small_write_succeeds_although_later_writes_in_its_batch_get_oom_errors() {
     for engine in ENGINES {
         let (mut sim, [leader, follower]) = limited(engine);
         send(&mut sim, leader, ["SET small v", "SETRANGE large 7000000 v"].map(String::from));

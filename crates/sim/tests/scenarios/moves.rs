@@ -259,14 +259,14 @@ fn remove_under_clients(mut sim: Sim) {
 }
 
 #[test]
-fn a_machine_that_has_every_shard_answers_its_clients_when_it_is_removed() {
+fn removing_a_node_that_hosts_every_shard_loses_no_reply_to_an_executed_command() {
     let mut sim = three(1, |_, _| ());
     add(&mut sim, &[4]);
     remove_under_clients(sim);
 }
 
 #[test]
-fn a_machine_that_was_emptied_answers_its_clients_when_it_is_removed() {
+fn removing_a_node_after_a_rebalance_loses_no_reply_to_an_executed_command() {
     let mut sim = placed(1, &[4], |_, _| ());
     balance(&mut sim, "BALANCE");
     assert_ne!(settle(&mut sim, [4]), [0]);
@@ -327,7 +327,7 @@ fn a_balance_and_a_removal_continue_while_the_nodes_lose_power_in_turn() {
 }
 
 #[test]
-fn the_members_of_a_dead_machine_are_replaced_and_it_drops_them_or_is_forgotten() {
+fn a_dead_nodes_replicas_move_to_other_nodes_and_are_deleted_if_it_returns() {
     let mut sim = placed(1, &[4, 5], |_, _| ());
     sim.stop(1, KillMode::Power);
     watch_for(&mut sim, 4);
@@ -342,7 +342,7 @@ fn the_members_of_a_dead_machine_are_replaced_and_it_drops_them_or_is_forgotten(
 }
 
 #[test]
-fn a_machine_is_replaced_demoted_and_promoted_with_its_shards_and_the_policy_sets_their_voters() {
+fn shard_replicas_follow_node_demotion_promotion_replacement_and_the_voter_policy() {
     let waits = |spec: &NodeSpec, config: &mut Config| {
         if spec.number == 7 {
             config.entrance = JoinMode::Wait;
@@ -414,7 +414,7 @@ fn a_shard_keeps_its_voters_until_their_successors_have_caught_up() {
 }
 
 #[test]
-fn a_move_without_progress_is_an_obstacle_and_an_alarm_until_it_resumes() {
+fn a_stalled_shard_move_is_shown_in_status_and_raises_an_alarm_until_it_resumes() {
     let mut sim = move_to_machines_that_are_cut_off();
     let alarm = |sim: &Sim| {
         sim.status(2).alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::ShardsBlocked)
@@ -456,7 +456,7 @@ fn lose_one_link_of_the_root() -> usize {
 }
 
 #[test]
-fn a_shard_is_not_moved_off_a_node_that_it_can_still_reach() {
+fn a_node_cut_off_only_from_the_root_groups_leader_keeps_its_shards() {
     assert_eq!(lose_one_link_of_the_root(), 4);
 }
 

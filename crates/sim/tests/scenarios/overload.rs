@@ -98,7 +98,7 @@ fn assert_no_errors(replies: &Replies) {
 }
 
 #[test]
-fn a_light_client_waits_for_a_bounded_part_of_a_bulk_load_that_sees_no_error() {
+fn a_bulk_load_gets_no_error_and_delays_another_client_by_a_bounded_amount() {
     const ROUNDS: usize = 600;
     for (seed, engine, shards) in [(1, EngineKind::Memory, 0), (2, EngineKind::Disk, 2)] {
         let mut sim = cluster(seed, engine, shards);
@@ -120,7 +120,7 @@ fn a_light_client_waits_for_a_bounded_part_of_a_bulk_load_that_sees_no_error() {
 }
 
 #[test]
-fn a_second_load_gets_half_of_the_writes_although_the_first_load_has_queued_all_of_its_own() {
+fn a_second_bulk_load_gets_a_fair_share_although_the_first_is_already_queued() {
     let mut sim = cluster(3, EngineKind::Memory, 0);
     let early = load(&mut sim, 1, "early", 390);
     sim.until("the first load has been sent", |_| !early.borrow().is_empty());
@@ -423,7 +423,7 @@ fn in_a_retry_storm_requests_keep_succeeding_and_most_abandoned_writes_never_sta
 }
 
 #[test]
-fn requests_keep_succeeding_in_a_storm_at_twenty_times_the_capacity_that_fills_the_pool() {
+fn requests_keep_succeeding_at_twentyfold_overload_with_a_full_buffer_pool() {
     /// The writes per second that the links can carry.
     const CAPACITY: u32 = 25;
     let mut sim = cluster(8, EngineKind::Memory, 0);
@@ -458,7 +458,7 @@ fn load_through_an_election(seed: u64) -> Result<(), String> {
 }
 
 #[test]
-fn after_an_election_under_load_all_commands_were_in_order_and_all_accounts_are_zero() {
+fn an_election_under_load_reorders_no_command_and_leaks_no_permit_or_buffer() {
     check_seeds("overload::after", 4, load_through_an_election);
 }
 

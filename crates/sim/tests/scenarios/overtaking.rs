@@ -26,7 +26,7 @@ fn commit(sim: &mut Sim, leader: u64, write: &[&str]) {
 }
 
 #[test]
-fn only_reads_of_keys_that_waiting_entries_change_wait_for_them() {
+fn a_read_waits_for_unapplied_entries_only_if_they_may_change_its_keys() {
     for engine in ENGINES {
         let (mut sim, leader, follower) = during_a_long_entry(engine, &[]);
         assert_eq!(sim.ask(follower, &["GET", "b"]).0, bulk("old"));

@@ -25,7 +25,7 @@ fn frames(answers: Vec<(Frame, Duration)>) -> Vec<Frame> {
 }
 
 #[test]
-fn a_pipeline_of_pairs_is_answered_in_order_and_needs_few_entries() {
+fn a_pipeline_of_mixed_writes_and_reads_keeps_its_order_and_needs_few_log_entries() {
     for engine in [EngineKind::Memory, EngineKind::Disk] {
         let mut sim = sim(engine);
         let leader = sim.leader().unwrap();
@@ -62,7 +62,7 @@ fn a_pipeline_of_pairs_is_answered_in_order_and_needs_few_entries() {
 }
 
 #[test]
-fn commands_that_the_connection_translates_share_entries_too() {
+fn pipelined_script_load_commands_share_log_entries() {
     let mut sim = sim(EngineKind::Memory);
     let leader = sim.leader().unwrap();
     let scripts: Vec<String> = (0..60).map(|n| format!("return {n}")).collect();
@@ -206,7 +206,7 @@ fn old_leader_completes_its_pipeline(seed: u64) -> bool {
 }
 
 #[test]
-fn a_write_that_is_lost_on_its_way_to_the_leader_does_not_follow_later_ones() {
+fn a_lost_forwarded_write_is_never_applied_after_a_later_write() {
     let mut sim = sim(EngineKind::Memory);
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;

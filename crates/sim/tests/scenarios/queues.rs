@@ -195,7 +195,7 @@ fn nothing_is_popped_for_a_client_that_has_gone() {
 }
 
 #[test]
-fn a_push_reaches_a_waiting_client_with_its_own_commit_wherever_both_are() {
+fn a_push_and_the_blocked_pop_that_it_serves_share_one_log_entry_on_any_nodes() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     for (waits_at, pushes_at) in (1..=3).flat_map(|one| (1..=3).map(move |two| (one, two))) {

@@ -120,7 +120,7 @@ fn pairs(sim: &mut Sim, node: u64) -> (f64, usize) {
 }
 
 #[test]
-fn fifty_pairs_of_a_write_and_a_wide_read_take_fewer_than_ten_round_trips() {
+fn fifty_pipelined_writes_and_large_reads_take_fewer_than_ten_round_trips() {
     for engine in ENGINES {
         let (mut sim, nodes) = apart(engine);
         for node in nodes {
@@ -131,7 +131,7 @@ fn fifty_pairs_of_a_write_and_a_wide_read_take_fewer_than_ten_round_trips() {
 }
 
 #[test]
-fn views_do_not_fill_a_small_memory_with_the_values_that_a_pipeline_replaces() {
+fn pipelined_keys_commands_do_not_exhaust_memory_by_retaining_overwritten_values() {
     let copy = "EVAL return(redis.call('BITOP','NOT','copy','large')) 0";
     for write in ["BITOP NOT copy large", copy] {
         let mut sim =
@@ -204,7 +204,7 @@ fn sorted_sets_streams_and_the_destination_of_a_move_serve_their_waiting_clients
 }
 
 #[test]
-fn a_push_that_fails_or_is_taken_back_leaves_the_client_waiting() {
+fn brpop_stays_blocked_if_a_push_fails_or_its_transaction_deletes_the_list() {
     let (mut sim, [_, follower]) = apart(EngineKind::Memory);
     for lines in [
         &["SET q v", "RPUSH q a"][..],
@@ -241,7 +241,7 @@ fn served<const N: usize>(
 }
 
 #[test]
-fn the_client_that_has_waited_longest_is_served_first_after_a_push_that_has_left_nothing() {
+fn blocked_clients_keep_their_order_after_a_push_that_fails_or_is_undone() {
     let taken_back = "EVAL redis.call('RPUSH',KEYS[1],'x');redis.call('DEL',KEYS[1]) 1 q";
     let (list, stream) = ("BLPOP q 2", "XREADGROUP GROUP g c BLOCK 2000 STREAMS s >");
     for engine in ENGINES {
@@ -266,7 +266,7 @@ fn the_client_that_has_waited_longest_is_served_first_after_a_push_that_has_left
 }
 
 #[test]
-fn clients_are_served_by_age_when_one_takes_several_elements_or_those_of_another_key() {
+fn blocked_clients_are_served_in_order_with_multi_element_and_multi_key_pops() {
     let (many, both) = ("BLMPOP 2 1 q LEFT COUNT 5", "BLPOP hi lo 2");
     let reads = "XREADGROUP GROUP g c BLOCK 2000 STREAMS s >";
     let claims = "XREADGROUP GROUP g c BLOCK 2000 CLAIM 600000 STREAMS s >";
@@ -402,7 +402,7 @@ fn the_commit_index_of_a_new_leader_commits_no_entry_of_the_old_one() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_wrong_shortcut_of_each_kind_is_found() {
+fn planted_bugs_in_the_round_trip_optimizations_are_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     let late_view = || {

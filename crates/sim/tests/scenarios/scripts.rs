@@ -210,7 +210,7 @@ fn a_worker_threads_cached_vm_never_runs_a_replaced_function() {
 }
 
 #[test]
-fn the_rest_of_a_batch_does_not_run_after_its_member_has_heard_that_the_batch_was_refused() {
+fn no_command_of_a_forwarded_batch_runs_after_the_batch_is_reported_as_refused() {
     let mut sim = Sim::new(1, 3);
     let follower = sim.leader().unwrap() % 3 + 1;
     sim.ask(follower, &["RPUSH", "list", "a"]);

@@ -38,7 +38,7 @@ fn scrubs(sim: &Sim, number: u64) -> u64 {
 }
 
 #[test]
-fn an_idle_cluster_reads_everything_again_at_the_same_index_and_agrees() {
+fn all_members_of_an_idle_cluster_scrub_repeatedly_and_at_the_same_index() {
     let (mut sim, _) = sim();
     sim.until("all have scrubbed", |sim| (1..=3).all(|number| scrubs(sim, number) >= 2));
     sim.run_for(EVERY / 4);
@@ -74,7 +74,7 @@ fn harm(sim: &Sim, number: u64) {
 }
 
 #[test]
-fn damage_in_a_log_that_nobody_reads_is_found_and_repaired_while_there_is_time() {
+fn a_member_whose_scrub_finds_log_damage_stops_for_repair_once_a_majority_remains() {
     let (mut sim, _) = sim();
     let leader = sim.leader().unwrap();
     let (damaged, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);

@@ -101,7 +101,7 @@ fn join_beside_a_stale_root() -> Sim {
 }
 
 #[test]
-fn a_shard_removes_no_machine_that_its_leader_has_not_heard_of() {
+fn a_shard_leader_with_an_outdated_node_list_does_not_remove_a_new_node() {
     join_beside_a_stale_root().until_shards_follow();
 }
 
@@ -130,7 +130,7 @@ fn change_a_user_and_die() -> Sim {
 }
 
 #[test]
-fn the_leader_of_a_shard_copies_what_another_machine_has_left_half_done() {
+fn an_acl_change_reaches_a_shard_although_the_node_that_began_it_has_died() {
     assert_eq!(broken(&change_a_user_and_die()), [""; 0]);
 }
 
@@ -197,7 +197,7 @@ fn write_through(sim: &mut Sim, number: u64, seconds: u64) -> [(u64, u64); 3] {
 }
 
 #[test]
-fn shard_leadership_follows_the_clients_once_and_spreads_when_they_stop() {
+fn shard_leaders_move_to_the_node_with_the_clients_and_spread_out_when_idle() {
     let mut sim = in_zones(1, 0, |spec| spec.shards = 3, |_, _| ());
     assert_eq!(order(&mut sim, "TRANSFER n3"), ok());
     let before = write_through(&mut sim, 2, 2);

@@ -29,7 +29,7 @@ fn busy(seed: u64) -> (Sim, u64, [u64; 2]) {
 }
 
 #[test]
-fn a_lone_write_takes_two_syncs_and_the_third_copy_follows_with_the_heartbeat() {
+fn a_sequential_write_needs_about_two_syncs_in_a_cluster_of_three() {
     // A slow sync on the follower that receives entries first causes additional syncs, so the count
     // varies by seed.
     let syncs = [1, 2, 3, 4, 5].map(syncs_of_200_lone_writes);
@@ -79,7 +79,7 @@ fn write_without_the_prompt_follower() -> Duration {
 const MOMENT: Duration = Duration::from_millis(12);
 
 #[test]
-fn a_commit_does_not_wait_for_a_heartbeat_when_the_prompt_follower_stops() {
+fn a_commit_does_not_wait_for_a_heartbeat_if_the_faster_follower_stops() {
     let took = write_without_the_prompt_follower();
     assert!(took < MOMENT, "{took:?}");
 }
@@ -147,7 +147,7 @@ fn subscribers_of_both_followers_hear_of_a_write_without_waiting_for_a_heartbeat
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_bundle_that_waits_and_a_spare_follower_that_blocks_are_found() {
+fn planted_bugs_in_deferred_replication_and_event_loop_log_writes_are_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     plant(Some(PlantedBug::OverdueBundleWaits));

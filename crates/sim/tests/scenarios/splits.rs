@@ -196,7 +196,7 @@ fn a_child_elects_its_leader_at_once_although_a_learner_gets_its_snapshot_late()
 }
 
 #[test]
-fn a_cluster_without_shards_gets_one_and_then_two() {
+fn an_unsharded_cluster_splits_twice_and_each_split_pauses_service_under_a_tick() {
     for (engine, machines) in ENGINES.into_iter().flat_map(|engine| [(engine, 3), (engine, 1)]) {
         // In some seeds the network delays one of the split's messages for longer than a tick.
         let mut sim = with_keys(2, machines, engine, 0);
@@ -218,7 +218,7 @@ fn a_cluster_without_shards_gets_one_and_then_two() {
 }
 
 #[test]
-fn only_the_commands_that_wait_for_keys_of_the_child_end_at_a_split() {
+fn a_split_interrupts_only_blocking_commands_whose_keys_move_to_the_new_shard() {
     let mut sim = with_keys(2, 3, EngineKind::Memory, 1);
     let [moves, stays] = [MOVES, STAYS].map(|key| format!("{{{key}}}list"));
     assert!(slot(moves.as_bytes()) >= 8192 && slot(stays.as_bytes()) < 8192);
@@ -282,7 +282,7 @@ fn keep_writing(sim: &mut Sim, parent: ShardId, seed: usize) {
 }
 
 #[test]
-fn a_machine_that_dies_at_the_split_does_not_block_the_child_and_forks_later() {
+fn a_node_that_dies_during_a_split_does_not_block_the_new_shard_and_joins_it_later() {
     for (dead, engine) in [(1, EngineKind::Memory), (2, EngineKind::Disk), (3, EngineKind::Memory)]
     {
         let mut sim = with_keys(dead, 3, engine, 1);
@@ -299,7 +299,7 @@ fn a_machine_that_dies_at_the_split_does_not_block_the_child_and_forks_later() {
 }
 
 #[test]
-fn a_plan_is_cancelled_and_the_next_one_has_the_same_child() {
+fn a_cancelled_split_can_be_repeated_with_the_same_child_shard_id() {
     for parent in [ROOT, FIRST] {
         let mut sim = with_keys(3, 3, EngineKind::Memory, parent.0);
         sim.stop(3, KillMode::Power);

@@ -58,7 +58,7 @@ fn assert_stored(sim: &mut Sim, number: u64, count: i64) {
 }
 
 #[test]
-fn other_clients_continue_during_a_large_store_and_its_own_client_keeps_its_order() {
+fn a_large_sunionstore_blocks_no_other_client_and_keeps_its_pipelines_order() {
     for (engine, is_at_leader) in ENGINES.into_iter().zip([true, false]) {
         let (mut sim, leader, follower) = filled(engine);
         let number = if is_at_leader { leader } else { follower };
@@ -85,7 +85,7 @@ fn other_clients_continue_during_a_large_store_and_its_own_client_keeps_its_orde
 }
 
 #[test]
-fn a_staged_store_includes_concurrent_writes_to_its_source() {
+fn a_large_sunionstore_includes_concurrent_writes_to_its_source() {
     let (mut sim, leader, follower) = filled(EngineKind::Memory);
     let store = begin(&mut sim, follower, &[STORE]);
     sim.run_for(TAKES / 2);
@@ -100,7 +100,7 @@ fn a_staged_store_includes_concurrent_writes_to_its_source() {
 }
 
 #[test]
-fn a_store_through_a_follower_continues_under_the_next_leader() {
+fn a_large_sunionstore_through_a_follower_continues_under_the_next_leader() {
     for engine in ENGINES {
         let (mut sim, leader, follower) = filled(engine);
         let store = begin(&mut sim, follower, &[STORE]);
@@ -116,7 +116,7 @@ fn a_store_through_a_follower_continues_under_the_next_leader() {
 }
 
 #[test]
-fn a_store_whose_node_is_cut_off_is_not_applied_and_its_pieces_are_removed() {
+fn a_large_sunionstore_on_an_isolated_node_fails_and_its_partial_result_is_removed() {
     let (mut sim, leader, follower) = filled(EngineKind::Memory);
     let before = sim.status(leader).engine_payload_bytes;
     let store = begin(&mut sim, leader, &[STORE]);
@@ -133,7 +133,7 @@ fn a_store_whose_node_is_cut_off_is_not_applied_and_its_pieces_are_removed() {
 }
 
 #[test]
-fn a_store_is_not_applied_if_its_user_loses_permission_meanwhile() {
+fn a_large_sunionstore_is_not_applied_if_its_user_loses_permission_meanwhile() {
     let (mut sim, leader, follower) = filled(EngineKind::Memory);
     assert_eq!(sim.ask(leader, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"]).0, ok());
     let store = begin(&mut sim, follower, &[&["AUTH", "ann", "pw"], STORE]);
@@ -145,7 +145,7 @@ fn a_store_is_not_applied_if_its_user_loses_permission_meanwhile() {
 }
 
 #[test]
-fn a_store_whose_result_does_not_fit_into_memory_is_refused_and_changes_nothing() {
+fn a_sunionstore_whose_result_exceeds_memory_is_refused_and_changes_nothing() {
     let mut sim = Sim::with(1, 3, |_| (), |_, config| config.max_memory_bytes = 1 << 20, |_| ());
     let leader = sim.leader().unwrap();
     fill(&mut sim, leader);
@@ -161,7 +161,7 @@ fn a_store_whose_result_does_not_fit_into_memory_is_refused_and_changes_nothing(
 }
 
 #[test]
-fn a_read_whose_reply_does_not_fit_into_memory_is_refused_and_its_parts_are_not() {
+fn an_lrange_whose_reply_exceeds_memory_is_refused_but_a_smaller_range_succeeds() {
     let mut sim = Sim::with(1, 1, |_| (), |_, config| config.max_memory_bytes = 2 << 20, |_| ());
     let leader = sim.leader().unwrap();
     let push: Vec<_> = ["RPUSH", "l"].into_iter().chain(["x"; 6000]).collect();
@@ -175,7 +175,7 @@ fn a_read_whose_reply_does_not_fit_into_memory_is_refused_and_its_parts_are_not(
 }
 
 #[test]
-fn a_store_is_staged_even_if_only_the_disk_knows_that_its_source_is_large() {
+fn a_sunionstore_of_a_large_uncached_set_does_not_block_other_writes() {
     let (mut sim, leader, follower) = filled(EngineKind::Disk);
     assert_eq!(sim.ask(leader, &["SADD", "few", "a", "b"]).0, Frame::Int(2));
     let flushes = sim.status(follower).engine_flushes;

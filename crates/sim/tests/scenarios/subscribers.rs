@@ -55,7 +55,7 @@ fn cut_member(sim: &Sim, number: u64) {
 }
 
 #[test]
-fn a_subscriber_hears_each_event_once_while_its_machines_member_is_cut_off_and_comes_back() {
+fn a_subscriber_gets_each_event_once_while_its_local_replica_is_cut_off_and_returns() {
     let (mut sim, mut keys) = (with_events(0), Vec::new());
     write(&mut sim, &mut keys, 3);
     let asked = subscribe(&mut sim, 3, "__keyevent@0__:set");
@@ -101,7 +101,7 @@ fn with_learners(learners: u64) -> Sim {
 }
 
 #[test]
-fn an_idle_machine_without_a_vote_sends_no_more_among_many_than_among_few() {
+fn an_idle_learners_network_traffic_does_not_grow_with_the_number_of_learners() {
     let [few, many] = [2, 6].map(|learners| {
         let mut sim = with_learners(learners);
         let before = sim.world.wire().writes_of(sim.host(4));
@@ -113,7 +113,7 @@ fn an_idle_machine_without_a_vote_sends_no_more_among_many_than_among_few() {
 }
 
 #[test]
-fn machines_without_a_vote_soon_notice_each_others_silent_death_and_return() {
+fn a_learner_soon_detects_that_another_learner_has_lost_power_or_returned() {
     let mut sim = with_learners(6);
     let is_alive = |sim: &Sim| sim.status(4).members.iter().any(|it| it.id == "n5" && it.alive);
     sim.stop(5, KillMode::Power);

@@ -96,7 +96,7 @@ fn cut(sim: &Sim, one: u64, others: &[u64]) {
 }
 
 #[test]
-fn an_old_region_that_starts_again_accepts_no_write_and_never_starts_after_that() {
+fn old_voters_restarted_after_a_takeover_accept_no_write_and_stop_permanently() {
     for (seed, voters) in (1..=8).zip([3, 1].into_iter().cycle()) {
         let (old, new) = (Vec::from_iter(1..=voters), voters + 1);
         let mut sim = regions(seed, [voters, 1], |_, _| ());
@@ -152,7 +152,7 @@ fn a_member_that_learns_of_a_takeover_serves_no_client_and_notifies_peers_before
 }
 
 #[test]
-fn old_members_are_found_by_a_member_that_has_joined_since_and_another_learner_comes_back_empty() {
+fn a_learner_that_rejoins_after_a_takeover_makes_the_old_members_stop() {
     let mut sim = regions(1, [3, 2], |_, _| ());
     stop_all(&mut sim, &OLD);
     promote(&mut sim, 4, true);
@@ -207,7 +207,7 @@ fn a_second_take_over_stops_both_earlier_clusters() {
 }
 
 #[test]
-fn voters_that_start_wait_briefly_for_a_missing_learner_but_only_for_one_in_another_zone() {
+fn starting_voters_delay_the_election_only_for_a_missing_learner_in_another_zone() {
     for (voters, zone) in [(1, "far"), (3, "far"), (1, "near"), (1, ""), (3, "")] {
         let mut sim = regions(1, [voters, 1], move |_, config| {
             if config.learner {

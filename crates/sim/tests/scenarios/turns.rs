@@ -342,7 +342,7 @@ fn no_command_blocks_the_event_loop_with_the_disk_engine() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn entries_and_scripts_without_a_budget_are_found() {
+fn commands_and_scripts_that_block_the_event_loop_are_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     let mut data = Fixture::new(EngineKind::Memory);
@@ -398,7 +398,7 @@ fn no_subscription_message_or_pubsub_query_blocks_the_event_loop() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn messages_and_inquiries_without_a_budget_are_found() {
+fn pubsub_messages_and_queries_that_block_the_event_loop_are_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     plant(Some(PlantedBug::NoBudget));
@@ -425,7 +425,7 @@ fn a_member_that_catches_up_on_many_costly_entries_yields_between_them() {
 }
 
 #[test]
-fn a_short_log_of_much_work_is_not_left_for_the_next_start_to_replay() {
+fn a_few_log_entries_that_are_costly_to_replay_trigger_a_snapshot() {
     let adjust = |_: &_, config: &mut quorate_node::Config| config.snapshot_log_bytes = 1 << 20;
     let mut data = Fixture(Sim::with(1, 1, |_| (), adjust, |_| ()));
     data.restore('l', LARGE);

@@ -149,7 +149,7 @@ fn only_connections_that_are_older_than_the_password_keep_their_access_without_i
 }
 
 #[test]
-fn an_idle_connection_from_an_outage_keeps_its_access_when_a_password_is_set_later() {
+fn a_connection_opened_during_an_outage_keeps_access_when_a_password_is_set_later() {
     let mut sim = Sim::new(1, 3);
     assert_eq!(sim.ask(1, &["SET", "secret", "v"]).0, ok());
     (2..=3).for_each(|number| sim.stop(number, KillMode::Process));

@@ -215,7 +215,7 @@ fn the_no_leader_notice_is_sent_once_after_three_seconds_and_not_in_an_election(
 }
 
 #[test]
-fn a_learner_that_is_cut_off_says_no_leader_and_starts_no_watch_from_now() {
+fn an_isolated_learner_reports_no_leader_and_defers_new_watches_until_it_reconnects() {
     let mut sim = cluster(3, EngineKind::Memory, |_| ());
     let (leader, learner) = (sim.leader().unwrap(), sim.a_follower());
     let operator = sim.cluster.operator_addresses()[0].clone();
@@ -372,7 +372,7 @@ fn history_is_compacted_before_a_write_is_refused() {
 }
 
 #[test]
-fn a_revision_above_the_size_of_the_history_stays_until_a_late_follower_has_sent_it() {
+fn an_oversized_revision_is_not_compacted_before_a_lagging_watcher_receives_it() {
     let mut sim = cluster(3, EngineKind::Memory, |config| config.history_bytes = Some(1024));
     let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
     sim.run(leader, &puts(0..100));
@@ -386,7 +386,7 @@ fn a_revision_above_the_size_of_the_history_stays_until_a_late_follower_has_sent
 }
 
 #[test]
-fn a_lease_is_no_later_with_long_ticks() {
+fn long_raft_ticks_do_not_delay_the_expiry_of_a_lease() {
     let mut sim = cluster(1, EngineKind::Memory, |it| it.pace.tick = Duration::from_millis(250));
     let mut consumer = WakeCheckedStream::of_all(&mut sim, 1);
     let sent = sim.world.now();
@@ -398,7 +398,7 @@ fn a_lease_is_no_later_with_long_ticks() {
 }
 
 #[test]
-fn a_lease_does_not_wait_for_a_whole_step_of_the_clock() {
+fn a_lease_expires_within_750_ms_of_its_ttl_plus_ten_percent() {
     let mut sim = cluster(1, EngineKind::Memory, |_| ());
     let mut consumer = WakeCheckedStream::of_all(&mut sim, 1);
     for ttl in 2..6 {

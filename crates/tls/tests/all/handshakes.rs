@@ -108,7 +108,7 @@ fn data_arrives_intact_in_both_directions() {
 }
 
 #[test]
-fn a_server_is_trusted_for_its_ca_its_time_and_its_name() {
+fn a_server_certificate_needs_a_trusted_ca_a_valid_date_and_a_matching_name() {
     assert_eq!(meet(files(&["server"]), client(None)).unwrap(), b"hello");
     for (wrong, why) in [
         ("expired", "the peer's certificate expired on 2001-02-01 00:00:00 UTC"),
@@ -197,7 +197,7 @@ fn new_files_are_loaded_once_the_certificate_and_key_match() {
 }
 
 #[test]
-fn wrong_files_are_refused_by_name() {
+fn a_missing_empty_or_mismatched_certificate_or_key_file_is_refused() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
         let (env, empty) = (env(), dir.path().join("empty"));

@@ -85,7 +85,7 @@ async fn meet(dialler: &MemberCipher, acceptor: &MemberCipher) -> io::Result<[[u
 }
 
 #[test]
-fn both_ends_have_the_same_binding_and_each_connection_has_its_own() {
+fn the_channel_binding_is_equal_at_both_ends_and_unique_per_connection() {
     run(async {
         let env = env();
         let (one, other) = (MemberCipher::new(&env).unwrap(), MemberCipher::new(&env).unwrap());

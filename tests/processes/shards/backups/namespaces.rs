@@ -17,7 +17,7 @@ fn force(cluster: &Cluster, line: &str) {
 }
 
 #[test]
-fn a_restore_has_the_namespaces_of_its_target_and_can_split_again() {
+fn a_restore_has_the_namespaces_of_its_point_in_time_and_can_split_again() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let cluster = Cluster::with_flags(1, &with_archive(place));
@@ -46,7 +46,7 @@ fn a_restore_has_the_namespaces_of_its_target_and_can_split_again() {
 }
 
 #[test]
-fn retention_keeps_the_backup_before_a_refilled_flush_of_a_namespace_but_not_of_a_cache() {
+fn retention_keeps_the_backup_before_a_flush_of_a_namespace_unless_it_is_a_cache() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let flags = ["--backup-to", place, "--backup-every", "1s", "--backup-keep", "1"];
@@ -76,7 +76,7 @@ fn retention_keeps_the_backup_before_a_refilled_flush_of_a_namespace_but_not_of_
 }
 
 #[test]
-fn a_parent_from_before_a_namespace_split_gives_up_the_prefix_in_a_recovery() {
+fn recover_removes_a_split_off_prefix_from_an_outdated_copy_of_the_parent_shard() {
     let mut cluster = alone(&["--shards", "1"]);
     let own = cluster.recipe(0).data_dir.clone();
     let [before, after] = ["before", "after"].map(|name| cluster.dir().join(name));

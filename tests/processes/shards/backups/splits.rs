@@ -53,7 +53,7 @@ pub(super) fn with_archive(place: &str) -> [&str; 6] {
 }
 
 #[test]
-fn the_backup_from_before_the_first_split_leads_to_every_later_moment() {
+fn a_backup_from_before_the_first_split_and_the_archive_restore_any_later_time() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = Cluster::with_flags(1, &with_archive(place));

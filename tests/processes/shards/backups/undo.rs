@@ -89,7 +89,7 @@ fn replies(cluster: &Cluster, lines: &str) -> Vec<Value> {
 }
 
 #[test]
-fn every_divided_or_broadcast_write_is_undone_in_all_groups() {
+fn restore_before_undoes_every_multi_shard_write_in_all_raft_groups() {
     let table = (0..=u16::MAX).filter_map(command::by_id);
     let needed = table.filter(|spec| is_logged_in_several_groups(spec)).map(|spec| spec.name);
     let covered = EXAMPLES.iter().map(|example| example.name);

@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_download_slows_ahead_of_the_writer_and_pauses_only_at_the_limit() {
+    fn a_download_slows_when_ahead_of_the_writer_and_pauses_only_at_the_buffer_limit() {
         assert_eq!(pause(AHEAD_BYTES, READ_BYTES), Some(Duration::ZERO));
         assert_eq!(pause(AHEAD_BYTES + 1, READ_BYTES), Some(Duration::from_secs(2)));
         assert_eq!(pause(AHEAD_BYTES_MAX, READ_BYTES), None);

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn far_more_is_more_than_twice_as_many_keys_of_either_kind() {
+    fn losing_over_half_of_the_redis_or_versioned_keys_between_backups_is_detected() {
         let counts = |keys, versioned_keys| KeyCounts { keys, versioned_keys };
         assert_eq!(loss(counts(10, None), counts(5, None)), None);
         assert_eq!(loss(counts(11, Some(0)), counts(5, Some(99))), Some(("keys", (11, 5))));

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_may_keep_more_backups_but_not_fewer() {
+    fn a_new_backup_plan_may_lengthen_the_required_retention_but_not_shorten_it() {
         let with = |flags: &[(&'static str, &'static str)]| {
             plan(&[flags, &[("backup-to", "/b")]].concat()).unwrap()
         };
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_destination_alone_makes_a_plan() {
+    fn backup_to_enables_hourly_backups_with_the_default_retention() {
         assert!(plan(&[]).unwrap().is_none());
         let plan = plan(&[("backup-to", "/b"), ("backup-max-age", "2d")]).unwrap().unwrap();
         let age = Some(Duration::from_secs(2 * 86_400));

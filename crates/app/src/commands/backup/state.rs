@@ -376,7 +376,7 @@ mod tests {
     use crate::settings::layers::{Layer, Source};
 
     #[test]
-    fn before_excludes_the_entry_whose_time_the_log_has_printed() {
+    fn the_before_flag_excludes_the_entry_at_a_timestamp_printed_by_backup_log() {
         let printed = archive::exact_time(951_782_399_040);
         assert_eq!(before(&printed), Ok(Target::Until(951_782_399_039)));
         assert_eq!(before("2:7"), Ok(Target::BeforeIn(ShardId(2), 7)));

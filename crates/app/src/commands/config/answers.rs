@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn all_members_get_the_same_version_and_an_older_release_gets_none() {
+    fn a_config_change_uses_the_highest_next_version_and_none_for_older_members() {
         let replies = [
             ("n1", r#"{"settings":[],"next_version":7}"#),
             ("n2", r#"{"settings":[],"warning":null}"#),

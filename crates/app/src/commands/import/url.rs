@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_read_as_applications_write_it() {
+    fn redis_valkey_and_etcd_urls_are_parsed_with_credentials_and_query_options() {
         for (text, expected) in [
             ("redis://cache", "cache:6379"),
             ("REDISS://[::1]:7000/", "[::1]:7000 tls"),

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_cannot_control_the_terminal() {
+    fn slowlog_output_escapes_terminal_control_sequences_in_arguments() {
         let bulk = |text: &'static str| Value::Bulk(text.into());
         let words = Value::Array(vec![bulk("get"), bulk("\x1b[2J")]);
         let times = [7, 1, 12_000].map(Value::Int);

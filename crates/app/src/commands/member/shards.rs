@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_has_followed_when_the_member_has_the_same_role_there() {
+    fn a_shard_is_in_sync_when_a_member_has_the_same_role_there_as_in_the_root_group() {
         let id = || "n4".to_owned();
         let member = |voter, alive| Member { id: id(), voter, alive, ..Member::default() };
         let with = |voter, alive| Shard {

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_growth_warns_only_if_most_keys_are_outside_of_database_0() {
+    fn shard_grow_warns_only_if_most_keys_are_outside_of_database_0() {
         let warning = |first: u64, second: u64| {
             let database = |(db, keys)| Database { db, keys, expires: 0 };
             undivided_databases(&[(0, first), (1, second)].map(database))

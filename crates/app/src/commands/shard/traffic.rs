@@ -59,7 +59,7 @@ mod tests {
 
     /// By default, a replaced voter stays a member forever, so retrying alone would never help.
     #[test]
-    fn an_incomplete_watch_says_what_to_do_about_a_lost_member() {
+    fn traffic_sampling_that_misses_an_unreachable_node_suggests_member_remove() {
         let lost =
             UnobservedNode { node: "n1".to_owned(), reason: "it is unreachable.".to_owned() };
         let result = require_all_nodes(&[lost]);

@@ -23,7 +23,7 @@ pub(crate) const TEXT: &str = "# Raft\r\n\
     ";
 
 #[test]
-fn a_report_is_read() {
+fn a_status_report_is_parsed_into_node_term_leader_and_members() {
     let report = Report::parse(TEXT).unwrap();
     assert_eq!((report.id.as_str(), report.node, report.term), ("n1", 1, 4));
     assert!(report.is_leaders());
@@ -45,7 +45,7 @@ fn a_report_is_read() {
 }
 
 #[test]
-fn other_servers_are_recognized() {
+fn info_output_that_is_not_a_valid_quorate_report_is_rejected() {
     assert_eq!(Report::parse(""), None);
     assert_eq!(Report::parse("# Server\r\nredis_version:7.2.4\r\n"), None);
     assert_eq!(Report::parse("raft_role:leader\r\nterm:x\r\n"), None);

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_explains_whole_namespaces_and_the_terms_after_a_split() {
+    fn the_shard_table_shows_all_for_an_undivided_namespace_and_explains_large_terms() {
         let plain = table_of(&[("0-16383", None, 3)]);
         assert!(plain.contains("1 0-16383 none 3 ") && !plain.contains("split"), "{plain}");
         let split =

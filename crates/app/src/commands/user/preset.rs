@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dashboard_has_the_same_definitions() {
+    fn the_dashboard_script_defines_the_same_acl_presets_as_the_cli() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../http/web/presets.js");
         let script = std::fs::read_to_string(path).unwrap();
         let (_, rest) = script.split_once("const DEFINITIONS = [").unwrap();
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_changes_nothing() {
+    fn the_reader_preset_allows_reads_and_denies_writes() {
         let denied = "SET k v,GETDEL k,EVAL a 0,PUBLISH a b,FLUSHDB,SCRIPT FLUSH,VKV.PUT k v";
         check(Preset::Reader, "*", "GET k,SCAN 0,EVAL_RO a 1 k,VKV.RANGE k", denied);
     }

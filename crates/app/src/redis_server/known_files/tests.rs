@@ -286,7 +286,7 @@ proptest! {
     #![proptest_config(Config { cases: 1_000, failure_persistence: None, ..Config::default() })]
 
     #[test]
-    fn no_start_ignores_data_in_the_files_of_redis_or_serves_the_data_of_another_server(
+    fn startup_never_ignores_redis_data_files_or_serves_the_data_of_another_server(
         steps in prop::collection::vec(steps(), 1..20),
     ) {
         let mut history = History::new();

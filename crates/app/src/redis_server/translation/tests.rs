@@ -72,7 +72,7 @@ fn the_listeners_never_exceed_the_addresses_of_bind() {
 }
 
 #[test]
-fn a_tls_port_never_accepts_fewer_credentials_than_in_redis() {
+fn tls_directives_are_translated_without_weakening_client_authentication() {
     const TLS: &str = "dir /;tls-port 6380;tls-cert-file c;tls-key-file k;bind 0.0.0.0";
     for (text, flag, expected) in [
         ("tls-auth-clients no", BIND, Some("127.0.0.1:6379 127.0.0.1:6380")),

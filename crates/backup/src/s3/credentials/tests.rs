@@ -91,7 +91,7 @@ fn every_credentials_format_yields_the_same_keys_in_every_encoding() {
 }
 
 #[test]
-fn a_chosen_password_keeps_all_its_characters() {
+fn a_secret_access_key_with_quotes_or_special_characters_is_read_unchanged() {
     let home = TempHome::with("", "");
     for secret in ["Xy7$kq9'", "my pass #1", "\"ab\"cdefgh"] {
         let keys = |options, variables: &[(&str, &str)]| {
@@ -179,7 +179,7 @@ fn unusable_settings_are_rejected_with_advice_and_without_secrets() {
 }
 
 #[test]
-fn a_file_is_read_anew_each_time_and_a_pipe_only_once() {
+fn a_credentials_file_is_reread_on_each_use_but_a_pipe_is_read_only_once() {
     let home = TempHome::with(&format!("[default]\n{KEYS}"), "");
     let credentials = home.settings(Options::default(), &[]).unwrap().credentials;
     home.write(".aws/credentials", format!("[default]\n{KEYS}aws_session_token = t"));
@@ -193,7 +193,7 @@ fn a_file_is_read_anew_each_time_and_a_pipe_only_once() {
 }
 
 #[test]
-fn a_program_is_asked_again_when_its_keys_expire_or_are_refused() {
+fn credential_process_runs_again_when_its_keys_expire_or_are_refused() {
     let home = TempHome::with("", "");
     let print = |key: &str, year: u32| {
         let keys = format!(r#""AccessKeyId": "{key}", "SecretAccessKey": "s""#);

@@ -125,7 +125,7 @@ fn a_member_that_still_replays_its_log_starts_no_campaign_even_if_the_leader_han
 /// raft-rs drops a leadership transfer request while a committed membership change is unapplied, so
 /// the leader would reject writes for an election timeout.
 #[test]
-fn a_handover_that_comes_with_the_commit_of_a_change_of_members_is_followed() {
+fn a_leadership_transfer_during_an_unapplied_membership_change_is_deferred_briefly() {
     for (ticks, role) in
         [(0, GroupRole::Candidate), (Pace::default().election_ticks / 2, GroupRole::Follower)]
     {

@@ -149,7 +149,7 @@ fn a_suppressed_wake_up_loses_no_completion_and_does_not_count_as_disk_latency()
 }
 
 #[test]
-fn a_poll_or_a_waiting_batch_restores_a_suppressed_wake_up() {
+fn polling_or_a_queued_batch_cancels_the_suppression_of_the_completion_wake_up() {
     for submits in [false, true] {
         let fixture = Fixture::new();
         let (mut log, count, waker) = writing(&fixture);
@@ -257,7 +257,7 @@ fn a_segment_stays_as_long_as_any_group_needs_it() {
 }
 
 #[test]
-fn a_reset_empties_the_log_behind_the_snapshot() {
+fn a_reset_discards_all_entries_and_restarts_the_log_after_the_snapshot_index() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 30, 1));
@@ -313,7 +313,7 @@ fn a_reader_may_outlive_the_segments_it_reads() {
 }
 
 #[test]
-fn bytes_since_counts_headers_and_data_behind_an_index() {
+fn bytes_since_counts_headers_and_data_of_the_entries_after_an_index() {
     let (mut log, _) = Fixture::new().open().unwrap();
     write(&mut log, entries(1, 11, 1));
     assert_eq!(log.bytes_since(GROUP, Index(0)), 10 * 104);

@@ -248,7 +248,7 @@ fn a_failed_write_closes_the_log() {
 }
 
 #[test]
-fn a_failed_fsync_at_start_is_an_error_and_not_a_log() {
+fn opening_the_log_fails_if_fsync_fails() {
     let fixture = Fixture::new();
     drop(fixture.open().unwrap());
     fixture.disk.fail_syncs(true);

@@ -259,7 +259,7 @@ fn bytes_that_rot_while_the_log_is_open_are_never_returned() {
 }
 
 #[test]
-fn another_version_is_named_and_not_called_damage() {
+fn an_unknown_manifest_version_is_a_version_error_and_not_corruption() {
     let fixture = Fixture::new();
     drop(fixture.open().unwrap());
     let mut content = fixture.disk.content(&manifest());

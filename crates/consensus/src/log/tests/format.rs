@@ -69,13 +69,13 @@ fn golden_reset() {
 }
 
 #[test]
-fn golden_settled() {
+fn golden_record_that_resolves_a_possible_entry_loss() {
     let bytes = batch(|batch| batch.settle_doubt = true);
     assert_eq!(bytes, format!("81652f55{}", fields("0000000000000000", "0700", [3, 0, 0, 0])));
 }
 
 #[test]
-fn golden_state() {
+fn golden_group_state_record() {
     let state = GroupMetadata {
         hard: HardState { term: Term(4), vote: NodeId(2), commit: Index(9) },
         purged: (Index(5), Term(3)),
@@ -90,7 +90,7 @@ fn golden_state() {
 }
 
 #[test]
-fn golden_end() {
+fn golden_end_of_write_record() {
     let mut encoder = Encoder::new(NAME.start(), MARK);
     encoder.batch(&LogBatch { settle_doubt: true, ..LogBatch::default() });
     let first = parts(&encoder).len();

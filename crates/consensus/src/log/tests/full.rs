@@ -151,7 +151,7 @@ fn a_log_opens_on_a_full_disk() {
 /// Regression test: the log used up the spare while the file worker removed old segments. That job
 /// was not asked for a new segment, but its empty result was mistaken for a full disk.
 #[test]
-fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
+fn using_the_spare_segment_during_a_purge_is_not_reported_as_a_full_disk() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     let mut next = 1;
@@ -180,7 +180,7 @@ fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
 }
 
 #[test]
-fn votes_have_space_on_a_full_disk_where_allocated_space_is_not_there_for_writes() {
+fn votes_can_be_written_on_a_full_copy_on_write_disk() {
     let mut fixture = Fixture::new();
     // These sizes make the log write whole blocks.
     (fixture.config.segment_bytes, fixture.config.reserve_bytes) = (64 * 1024, 8 * 1024);
@@ -211,7 +211,7 @@ fn votes_have_space_on_a_full_disk_where_allocated_space_is_not_there_for_writes
 }
 
 #[test]
-fn a_log_starts_on_a_full_disk_where_allocated_space_is_not_there_for_writes() {
+fn a_log_opens_and_stores_a_vote_on_a_full_copy_on_write_disk() {
     let mut fixture = Fixture::new();
     (fixture.config.segment_bytes, fixture.config.reserve_bytes) = (512 * 1024, 128 * 1024);
     let (mut log, _) = fixture.open().unwrap();
@@ -227,7 +227,7 @@ fn a_log_starts_on_a_full_disk_where_allocated_space_is_not_there_for_writes() {
 }
 
 #[test]
-fn a_log_that_can_open_no_file_waits_for_one_and_loses_nothing() {
+fn a_log_that_runs_out_of_file_descriptors_recovers_without_losing_entries() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     drain(&mut log);

@@ -41,7 +41,7 @@ fn rotated(fixture: &Fixture) -> (Log, u64) {
 }
 
 #[test]
-fn the_next_segment_is_filled_as_the_present_one_is_used_and_is_ready_long_before_its_end() {
+fn the_next_segment_is_zero_filled_at_three_to_four_times_the_write_rate() {
     let fixture = fixture();
     let (mut log, before) = rotated(&fixture);
     let mut used = 0;
@@ -57,7 +57,7 @@ fn the_next_segment_is_filled_as_the_present_one_is_used_and_is_ready_long_befor
 }
 
 #[test]
-fn beside_few_writes_there_is_one_step_for_each_rest() {
+fn under_light_writes_the_next_segment_is_zero_filled_one_step_per_interval() {
     let fixture = fixture();
     let (mut log, before) = rotated(&fixture);
     for steps in 2..10 {
@@ -70,7 +70,7 @@ fn beside_few_writes_there_is_one_step_for_each_rest() {
 }
 
 #[test]
-fn an_idle_log_completes_the_next_segment_without_a_rest() {
+fn an_idle_log_zero_fills_the_next_segment_without_throttling() {
     let fixture = fixture();
     let (mut log, _) = rotated(&fixture);
     fixture.pass(REST);
@@ -89,7 +89,7 @@ fn an_entry_that_needs_the_next_segment_has_it_completed_at_once() {
 }
 
 #[test]
-fn a_draft_that_is_too_small_for_an_entry_is_replaced() {
+fn a_partly_prepared_segment_that_is_too_small_for_an_entry_is_replaced() {
     let fixture = fixture();
     let (mut log, _) = fixture.open().unwrap();
     // Each segment gets a sixteenth of this size limit.
@@ -105,7 +105,7 @@ fn a_draft_that_is_too_small_for_an_entry_is_replaced() {
 }
 
 #[test]
-fn a_draft_without_space_for_its_zeros_is_removed_and_made_again_later() {
+fn a_segment_whose_zero_fill_hits_a_full_disk_is_removed_and_recreated_later() {
     let fixture = fixture();
     let (mut log, _) = rotated(&fixture);
     fixture.disk.fail_writes(Some(ErrorKind::StorageFull));
@@ -151,13 +151,13 @@ fn removed_by_each_job(is_waited_for: bool) -> (Vec<usize>, usize) {
 }
 
 #[test]
-fn old_segments_are_removed_gently_and_a_few_at_a_time_unless_a_write_waits_for_space() {
+fn segment_removal_is_throttled_unless_a_write_is_waiting_for_space() {
     assert_eq!(removed_by_each_job(false), (vec![2, 2, 1], 5));
     assert_eq!(removed_by_each_job(true), (vec![6], 0));
 }
 
 #[test]
-fn power_lost_between_or_within_steps_loses_nothing_and_leaves_no_draft() {
+fn a_crash_during_zero_filling_loses_no_entry_and_leaves_no_unfinished_segment() {
     let run = |fixture: &Fixture, oracle: &mut Oracle| {
         let Ok((mut log, ..)) = open(fixture) else { return };
         for _ in 0..8 {

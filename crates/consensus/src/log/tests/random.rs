@@ -62,7 +62,7 @@ proptest! {
     #![proptest_config(Config { cases: 256, failure_persistence: None, ..Config::default() })]
 
     #[test]
-    fn a_header_reads_back_in_its_place_and_nowhere_else(
+    fn a_record_header_decodes_only_at_the_position_it_was_encoded_for(
         header in header(), here in place(), there in place(),
     ) {
         let bytes = header.encode(here);
@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_no_records(bytes in vec(any::<u8>(), 0..3000), offset in 0_u32..4000) {
+    fn random_bytes_are_no_records(bytes in vec(any::<u8>(), 0..3000), offset in 0_u32..4000) {
         let name = SegmentDescriptor { id: 1, salt: 2, bytes: 4096, end: None };
         let walk = SegmentScan::new(&bytes, name.place(offset), None);
         assert!(walk.records.is_empty() && !walk.has_content());
@@ -98,13 +98,13 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_no_manifest(bytes in vec(any::<u8>(), 0..400)) {
+    fn random_bytes_are_no_manifest_or_segment_header(bytes in vec(any::<u8>(), 0..400)) {
         assert_eq!(Manifest::decode(Path::new("m"), &bytes).unwrap(), None);
         assert_eq!(read_header(Path::new("s"), &bytes).unwrap(), None);
     }
 
     #[test]
-    fn any_edit_of_any_file_is_survived(
+    fn random_file_corruption_is_reported_as_damage_or_recovers_a_valid_prefix(
         edits in vec((any::<usize>(), any::<usize>(), vec(any::<u8>(), 1..700)), 1..4),
         cut in any::<Option<u16>>(),
     ) {

@@ -74,10 +74,10 @@ fn a_log_on_a_real_disk_survives_a_restart() {
     assert_eq!(log.last_index(GROUP), Index(19));
 }
 
-/// `cargo test --release -p quorate-consensus -- --ignored --nocapture cost_of_a_write`
+/// `cargo test --release -p quorate-consensus -- --ignored --nocapture write_latency_by_batch_size`
 #[test]
 #[ignore = "a measurement"]
-fn cost_of_a_write() {
+fn write_latency_by_batch_size() {
     let env = quorate_env::real::env();
     let dir = TempDirectory::new("cost", &env);
     let (mut log, _) = Log::open(&env, &dir.0, LogConfig::default()).unwrap();

@@ -57,7 +57,7 @@ fn a_log_at_its_size_limit_accepts_entries_again_after_a_purge() {
 }
 
 #[test]
-fn one_segment_beside_the_one_in_use_is_there_however_small_the_log_is_to_be() {
+fn a_log_with_a_size_limit_of_zero_accepts_entries_after_each_purge() {
     let (mut log, _) = fixture().open().unwrap();
     log.keep_within(0);
     let mut next = 1;
@@ -71,7 +71,7 @@ fn one_segment_beside_the_one_in_use_is_there_however_small_the_log_is_to_be() {
 }
 
 #[test]
-fn a_batch_that_no_small_segment_holds_gets_one_of_its_own() {
+fn a_batch_larger_than_the_segment_size_gets_a_larger_segment() {
     let fixture = fixture();
     let (mut log, _) = fixture.open().unwrap();
     log.keep_within(0);
@@ -92,7 +92,7 @@ fn a_batch_that_no_small_segment_holds_gets_one_of_its_own() {
 }
 
 #[test]
-fn an_entry_gets_space_even_if_each_attempt_follows_a_grant() {
+fn a_large_entry_gets_space_although_smaller_requests_keep_being_granted() {
     let (mut log, _) = fixture().open().unwrap();
     log.keep_within(0);
     let attempt = |_| {
@@ -103,7 +103,7 @@ fn an_entry_gets_space_even_if_each_attempt_follows_a_grant() {
 }
 
 #[test]
-fn a_spare_that_is_too_small_for_one_batch_stays_where_there_is_no_space_for_a_larger_one() {
+fn a_small_spare_segment_is_kept_if_the_disk_has_no_space_for_a_larger_one() {
     let fixture = fixture();
     let (mut log, _) = fixture.open().unwrap();
     log.keep_within(0);

@@ -104,7 +104,7 @@ impl TornWriteFixture {
 /// truncates the log. It must then mark every entry that may have been acknowledged as possibly
 /// lost, even if the entry's header is missing.
 #[test]
-fn a_possible_entry_loss_covers_all_entries_of_a_missing_sector() {
+fn recovery_marks_every_entry_truncated_after_a_missing_sector_as_possibly_lost() {
     let mut doubts = 0;
     for first in [0, 40, 380, 388, 512, 700, 1_500] {
         for written in
@@ -130,7 +130,7 @@ fn a_possible_entry_loss_covers_all_entries_of_a_missing_sector() {
 /// Each case varies the offset of the write in its first block, and the offsets of the records in
 /// their blocks.
 #[test]
-fn a_write_of_which_any_sectors_are_missing_is_cut_and_never_called_damage() {
+fn a_torn_write_with_missing_sectors_is_truncated_and_not_reported_as_damage() {
     for first in [0, 40, 380, 388, 512, 700, 1_500] {
         for written in [&[1_500, 1_500][..], &[40, 40, 900, 40], &[3_000], &[448, 448, 448]] {
             TornWriteFixture::new(&[first], written).every_subset(512);
@@ -139,7 +139,7 @@ fn a_write_of_which_any_sectors_are_missing_is_cut_and_never_called_damage() {
 }
 
 #[test]
-fn a_write_of_which_any_pages_are_missing_is_cut_and_never_called_damage() {
+fn a_torn_write_with_missing_pages_is_truncated_and_not_reported_as_damage() {
     for first in [40, 1_500, 3_900, 4_000] {
         for written in [&[1_500; 12][..], &[9_000, 9_000], &[40, 20_000, 40], &[4_032; 5]] {
             TornWriteFixture::new(&[first], written).every_subset(4096);

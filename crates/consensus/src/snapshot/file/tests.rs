@@ -53,7 +53,7 @@ fn store() -> SnapshotStore {
 }
 
 #[test]
-fn all_snapshots_but_the_newest_are_removed_gently() {
+fn pruning_keeps_the_newest_snapshot_and_throttles_the_removal_of_the_others() {
     let disk = FaultyDisk::new();
     let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/snapshots"), GroupId(1));
     let store = store.unwrap();
@@ -70,7 +70,7 @@ fn all_snapshots_but_the_newest_are_removed_gently() {
 }
 
 #[test]
-fn little_of_a_snapshot_is_ever_written_and_not_synced() {
+fn the_snapshot_writer_keeps_unsynced_bytes_below_the_limit() {
     let (writer, synced) = (store().writer(&SnapshotMetadata::default()).unwrap(), Arc::default());
     let file = Box::new(SyncRecordingFile {
         file: writer.file,
@@ -86,7 +86,7 @@ fn little_of_a_snapshot_is_ever_written_and_not_synced() {
 }
 
 #[test]
-fn a_snapshot_whose_end_does_not_fit_leaves_no_file() {
+fn a_write_error_while_finishing_a_snapshot_leaves_no_file() {
     let store = store();
     let mut writer = store.writer(&SnapshotMetadata::default()).unwrap();
     writer.write(&vec![1; 3 * CHUNK_BYTES]).unwrap();

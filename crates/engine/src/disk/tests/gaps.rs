@@ -107,7 +107,7 @@ fn gaps_found_by_a_view_serve_the_engine_and_the_next_view() {
 }
 
 #[test]
-fn a_record_at_either_end_of_deleted_ones_is_found_without_passing_them() {
+fn first_and_last_do_not_scan_the_tombstones_in_the_middle_of_a_range() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = queue(dir.path());
     let keys: Vec<_> = (0..RECORDS).map(key).collect();

@@ -28,7 +28,7 @@ fn plain_key(key: u32) -> Vec<u8> {
 }
 
 #[test]
-fn a_plain_record_is_replaced_and_removed_without_the_device_and_read_with_it() {
+fn overwriting_a_marked_key_needs_no_disk_read_but_getting_its_value_does() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = with_plain_records(dir.path(), 150);
     let only_replaced = |key| Prefetch { key, only_replaced: true };
@@ -72,7 +72,7 @@ fn a_plain_record_is_replaced_and_removed_without_the_device_and_read_with_it() 
 }
 
 #[test]
-fn after_a_reset_or_a_restart_nothing_is_plain_that_was_not_marked_since() {
+fn a_reset_or_a_restart_clears_all_key_marks() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = with_plain_records(dir.path(), 50);
     engine.seal(b"").unwrap();

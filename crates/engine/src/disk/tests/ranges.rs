@@ -44,7 +44,7 @@ fn restarted(dir: &Path, sizes: &[u64]) -> Box<dyn Engine> {
 }
 
 #[test]
-fn a_new_range_is_never_cold_and_an_old_one_is_not_taken_for_new() {
+fn writes_cache_a_new_key_range_but_not_a_range_that_already_exists_on_disk() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = restarted(dir.path(), &[10, 10]);
     add(&mut *engine, 2, 10..20);
@@ -56,7 +56,7 @@ fn a_new_range_is_never_cold_and_an_old_one_is_not_taken_for_new() {
 }
 
 #[test]
-fn a_range_is_loaded_after_as_many_misses_as_its_size_is_worth_unless_it_is_too_large() {
+fn larger_key_ranges_are_cached_after_more_misses_and_oversized_ranges_never() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = restarted(dir.path(), &[10, 600, 1000]);
     let misses = [1, 2, 3].map(|number| {
@@ -82,7 +82,7 @@ fn unread_ranges_evict_no_range_in_use_and_stay_within_the_cache_limit() {
 }
 
 #[test]
-fn random_changes_during_loads_flushes_and_rollbacks_leave_ranges_equal_to_the_other_layers() {
+fn cached_ranges_match_uncached_reads_across_random_writes_flushes_and_rollbacks() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = restarted(dir.path(), &[200; 24]);
     let (mut late, mut served) = (Vec::<Work>::new(), 0);

@@ -97,7 +97,7 @@ fn large_values_take_no_more_than_three_times_their_size_and_nothing_when_they_a
 }
 
 #[test]
-fn on_a_disk_short_of_space_a_part_that_was_deleted_gives_its_space_back_at_once() {
+fn deleted_records_are_reclaimed_immediately_when_disk_space_is_low() {
     const KEYS: u64 = 4_000;
     for value_bytes in [500, 5_000] {
         let dir = tempfile::tempdir().unwrap();
@@ -129,7 +129,7 @@ fn on_a_disk_short_of_space_a_part_that_was_deleted_gives_its_space_back_at_once
 }
 
 #[test]
-fn there_is_space_again_however_small_the_records_are() {
+fn tiny_records_trigger_flushes_before_the_engine_has_to_block_writes() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
     let mut applied = 0;

@@ -59,7 +59,7 @@ fn tables_in(dir: &Path) -> BTreeSet<std::ffi::OsString> {
 }
 
 #[test]
-fn a_state_that_is_filled_in_order_is_written_once_and_opens_at_its_index() {
+fn a_sorted_bulk_load_rewrites_no_table_and_reopens_at_its_applied_index() {
     // With the second count, the last flush leaves nothing for the seal but the index.
     for (batches, flushes_last) in [(41_u32, false), (40, true)] {
         let dir = tempfile::tempdir().unwrap();

@@ -70,7 +70,7 @@ fn overwritten_data_is_reclaimed_without_another_write() {
 }
 
 #[test]
-fn a_view_keeps_its_own_files_and_no_others_and_they_go_with_it() {
+fn a_read_view_pins_only_the_files_it_needs_and_releases_them_when_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = ThreadedEngine::inline(fresh(dir.path(), OPTIONS));
     let (count, value_bytes) = (800, 10_000);

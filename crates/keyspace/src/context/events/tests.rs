@@ -43,7 +43,7 @@ fn a_write_first_emits_events_for_the_expired_data_that_it_finds() {
 }
 
 #[test]
-fn classes_that_older_members_refuse_wait_for_their_format() {
+fn the_event_classes_n_o_and_c_are_refused_in_cluster_format_2() {
     let mut play = TestKeyspace::in_format(2);
     assert_eq!(play.say("KEY.EVENTS E$"), "OK");
     for letters in ["En", "Eo", "Ec"] {
@@ -53,7 +53,7 @@ fn classes_that_older_members_refuse_wait_for_their_format() {
 }
 
 #[test]
-fn the_events_of_a_long_entry_are_published_when_its_keyspace_returns() {
+fn events_emitted_while_listeners_are_lent_to_a_copy_are_published_afterwards() {
     let mut play = heard();
     play.say("SET k v");
     assert_eq!(play.events(), "new k, set k");

@@ -53,7 +53,7 @@ fn values() -> Vec<Vec<ValuePiece>> {
 }
 
 #[test]
-fn a_value_is_the_same_whether_it_comes_whole_packed_or_in_pieces() {
+fn kv_restore_kv_load_and_restore_piece_produce_the_same_value() {
     for pieces in values() {
         assert!(pieces.len() > 2);
         let mut play = TestKeyspace::in_format(3);

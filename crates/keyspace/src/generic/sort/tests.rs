@@ -38,7 +38,7 @@ fn elements_are_sorted_as_numbers_or_as_text() {
 }
 
 #[test]
-fn keys_that_are_named_after_elements_decide_the_order_and_are_returned() {
+fn sort_by_and_get_patterns_look_up_external_keys_and_hash_fields() {
     play(&[
         ("RPUSH l 1 2 3", "3"),
         ("MSET w1 30 w2 10 v1 one v3 three", "OK"),
@@ -60,7 +60,7 @@ fn keys_that_are_named_after_elements_decide_the_order_and_are_returned() {
 }
 
 #[test]
-fn unsorted_elements_keep_the_order_of_the_collection() {
+fn sort_by_nosort_keeps_the_order_of_the_collection() {
     play(&[
         ("RPUSH l b c a", "3"),
         ("SORT_RO l BY nosort", "[\"b\" \"c\" \"a\"]"),

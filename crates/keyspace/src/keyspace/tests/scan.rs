@@ -173,7 +173,7 @@ fn a_scan_can_alternate_with_members_of_an_older_version_with_finer_cursors() {
 }
 
 #[test]
-fn keys_between_two_cursors_are_returned_in_one_page() {
+fn a_page_exceeds_count_rather_than_split_keys_that_share_a_cursor() {
     // No two short keys have positions so close to each other, so the records are made by hand.
     let mut play = TestKeyspace::default();
     play.entry(|keyspace| {

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn twice_the_time_is_two_classes_colder() {
+    fn doubling_the_idle_time_raises_the_coldness_class_by_two() {
         let times = [0, 255, 1000, 2000, 4000, u128::MAX];
         assert_eq!(times.map(class_of_time), [0, 0, 4, 6, 8, COLDEST]);
     }

@@ -137,7 +137,7 @@ fn every_key_has_the_same_chance_whatever_its_hash_tag_and_its_database() {
 
 /// Calls `draw_by_slots` directly, because only very large databases would take that path.
 #[test]
-fn every_key_has_the_same_chance_if_each_slot_is_searched() {
+fn eviction_sampling_by_slot_draws_every_key_with_equal_probability() {
     let rng = &mut rng();
     for (mut play, _dir) in on_both_engines() {
         (0..KEYS).for_each(|n| drop(play.say(&format!("SET {} v", skewed_name(n)))));

@@ -232,7 +232,7 @@ fn indexes_keep_their_postings_and_a_duplicate_name_is_reported() {
 }
 
 #[test]
-fn scripts_requests_the_format_and_the_time_of_every_shard_are_kept() {
+fn a_merge_keeps_all_scripts_and_idempotency_records_and_the_latest_format_and_time() {
     let sha = |shard: u64| shard.to_string().repeat(scripts::SHA_DIGITS);
     let mut whole = TestKeyspace::in_format(5);
     whole.entry(|keyspace| keyspace.once_after(b"client", 0, 7, &Reply::Int(0)).unwrap());

@@ -45,7 +45,7 @@ fn a_change_has_the_revision_of_its_command() {
 }
 
 #[test]
-fn changes_that_do_not_fit_become_a_gap_at_the_end() {
+fn changes_that_overflow_the_buffer_are_replaced_by_a_gap_marker() {
     let mut play = TestKeyspace::default();
     play.run("KEY.EVENTS E$");
     play.keyspace.listen_to_all(true);
@@ -58,7 +58,7 @@ fn changes_that_do_not_fit_become_a_gap_at_the_end() {
 }
 
 #[test]
-fn an_entry_on_a_worker_thread_leaves_a_gap_only_if_the_first_listener_came_meanwhile() {
+fn a_first_listener_added_while_a_worker_applies_an_entry_gets_a_gap_marker() {
     for (listens_before, expected) in [(true, "Written 0 k"), (false, "Gap { events: 0 }")] {
         let mut play = TestKeyspace::default();
         if listens_before {

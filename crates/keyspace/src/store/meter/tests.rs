@@ -32,7 +32,7 @@ fn apply(keyspace: &mut Keyspace, lines: &[&str]) -> Result<Vec<Reply>, EngineEr
 }
 
 #[test]
-fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was_not() {
+fn rolling_back_and_reapplying_an_entry_equals_applying_it_once() {
     let lines = [
         "SET k other EX 100",
         "SETBIT long 9 1",

@@ -26,7 +26,7 @@ fn the_records_of_a_request_have_their_documented_bytes() {
 }
 
 #[test]
-fn beyond_its_bounds_the_table_forgets_the_oldest_first() {
+fn a_full_idempotency_table_drops_its_oldest_requests_first() {
     let mut play = TestKeyspace::default();
     for sequence in 0..10 {
         play.entry(|keyspace| keyspace.once_after(b"me", sequence, 1, &Reply::Ok).unwrap());
@@ -64,7 +64,7 @@ fn a_reply_too_large_to_keep_is_lost_but_the_request_is_not_repeated() {
 }
 
 #[test]
-fn a_name_beyond_its_limit_is_refused_before_anything_is_done() {
+fn an_idempotency_client_name_above_255_bytes_is_refused() {
     let play = TestKeyspace::default();
     assert_eq!(play.keyspace.once_before(&[b'x'; 255], 1, 1).unwrap(), None);
     let refused = play.keyspace.once_before(&[b'x'; 256], 1, 1).unwrap().expect("an error");
@@ -81,7 +81,7 @@ fn storing_a_request_twice_panics() {
 }
 
 #[test]
-fn one_reply_takes_no_more_than_its_part_of_the_memory_limit() {
+fn a_reply_too_large_for_the_memory_limit_is_not_stored_and_a_retry_conflicts() {
     let mut play = TestKeyspace::in_format(3);
     play.apply(&[b"MEMORY.LIMIT".to_vec(), b"640000".to_vec()]);
     let [short, long] = [9_000, 11_000].map(|bytes| Reply::Bulk(vec![b'x'; bytes].into()));

@@ -10,7 +10,7 @@ fn count(play: &mut TestKeyspace) {
 }
 
 #[test]
-fn changes_accumulate_and_only_a_forced_removal_empties_the_list() {
+fn cache_add_accumulates_prefixes_and_only_a_forced_remove_empties_the_list() {
     let mut play = TestKeyspace::in_format(5);
     play.run("CACHE.ADD 3 \"\"");
     play.run("CACHE.ADD 0 c: 0 c:");
@@ -66,7 +66,7 @@ fn every_policy_finds_a_few_cache_keys_among_many_others() {
 }
 
 #[test]
-fn other_keys_do_not_look_evictable_while_the_cache_keys_are_counted() {
+fn non_cache_keys_are_not_reported_as_evictable_while_cache_keys_are_counted() {
     let mut play = TestKeyspace::in_format(5);
     play.say("EVICTION.SET maxmemory-policy allkeys-random");
     play.say("MSET c:1 v job:1 v job:2 v job:3 v");

@@ -93,7 +93,7 @@ fn left(play: &mut TestKeyspace, pattern: &str) -> usize {
 }
 
 #[test]
-fn the_keys_that_a_policy_prefers_stay_whether_or_not_hash_tags_keep_them_together() {
+fn eviction_policies_keep_hot_keys_whether_or_not_the_keys_share_a_hash_tag() {
     for (policy, prefer) in [
         ("allkeys-lru", &["GET @#"][..]),
         ("volatile-lru", &["TOUCH @#"]),
@@ -234,7 +234,7 @@ fn reads_are_reported_to_other_members_but_writes_are_not() {
 }
 
 #[test]
-fn the_counter_grows_and_falls_as_its_settings_say() {
+fn the_lfu_counter_follows_lfu_log_factor_and_lfu_decay_time() {
     let mut play = under("allkeys-lfu lfu-log-factor 0 lfu-decay-time 10");
     say(&mut play, "SET k v");
     (0..100).for_each(|_| drop(say(&mut play, "GET k")));
@@ -283,7 +283,7 @@ fn a_restored_key_gets_the_given_idle_time_or_frequency() {
 }
 
 #[test]
-fn the_settings_are_part_of_the_state_and_change_all_or_none() {
+fn eviction_settings_are_stored_in_the_keyspace_and_change_atomically() {
     let mut play = under("allkeys-lru configured allkeys-lru");
     say(&mut play, "EVICTION.SET maxmemory-samples 9 maxmemory-policy volatile-ttl");
     assert!(play.run("EVICTION.SET lfu-decay-time 2 maxmemory-samples 0").is_error());

@@ -306,7 +306,7 @@ fn random_splits_match_a_model_and_leave_no_foreign_record() {
 }
 
 #[test]
-fn counted_slots_are_kept_without_reading_their_keys_and_removed_in_small_steps() {
+fn a_split_of_precounted_slots_scans_no_keys_and_cleans_up_in_small_steps() {
     let mut play = TestKeyspace::in_format(4);
     fill(&mut play, "k", 3000, "v");
     let parts = [range(0, 3999), range(4000, 7999)];
@@ -331,7 +331,7 @@ fn counted_slots_are_kept_without_reading_their_keys_and_removed_in_small_steps(
 }
 
 #[test]
-fn a_split_by_prefixes_and_its_adoption_read_only_the_keys_that_they_remove() {
+fn a_split_by_prefixes_reads_few_records_however_many_keys_it_keeps() {
     let mut play = TestKeyspace::in_format(5);
     fill(&mut play, "a", 1000, "v");
     fill(&mut play, "m", 10, "v");
@@ -385,7 +385,7 @@ fn reads_do_bounded_work_among_many_keys_of_another_namespace() {
 }
 
 #[test]
-fn foreign_keys_are_not_evicted_exported_or_swapped() {
+fn keys_of_another_raft_group_are_not_evicted_exported_or_swapped() {
     let mut play = TestKeyspace::in_format(4);
     play.say("MSET own-key 1 foreign-key 2");
     play.say("EVICTION.SET maxmemory-policy allkeys-lru");
@@ -404,7 +404,7 @@ fn foreign_keys_are_not_evicted_exported_or_swapped() {
 }
 
 #[test]
-fn the_root_keeps_the_versioned_keys_and_its_child_all_others() {
+fn after_a_split_the_root_group_has_the_versioned_keys_and_the_shard_the_redis_keys() {
     let [mut root, mut child] = [(); 2].map(|()| {
         let mut play = TestKeyspace::in_format(4);
         for line in ["VKV.LEASE GRANT 60 ID 7", "VKV.PUT v 1 LEASE 7", "VKV.PUT v 2", "SET a 1"] {
@@ -447,7 +447,7 @@ fn the_record_has_its_documented_bytes() {
 }
 
 #[test]
-fn the_upper_half_has_about_half_of_the_bytes() {
+fn the_split_point_divides_a_slot_range_into_about_equal_bytes() {
     let mut play = TestKeyspace::in_format(4);
     let upper = |play: &TestKeyspace, slots: &Slots| {
         play.keyspace

@@ -39,7 +39,7 @@ impl View for CorruptView {
 }
 
 #[test]
-fn damage_found_by_a_dry_run_is_reported_when_its_records_are_pinned() {
+fn corruption_found_by_a_housekeeping_dry_run_is_reported_to_the_keyspace() {
     let mut play = TestKeyspace::default();
     let fetched = play.keyspace.dry_run_on(Box::new(CorruptView), None).housekeep(
         1,
@@ -94,7 +94,7 @@ fn a_flushed_database_is_cleared_in_steps() {
 }
 
 #[test]
-fn expired_keys_of_a_flushed_database_leave_the_index_first() {
+fn expired_keys_of_a_flushed_database_are_cleaned_up_but_not_counted_as_expired() {
     let mut play = TestKeyspace::default();
     play.run("SET a v PX 10");
     play.run("SET b v PX 10");
@@ -116,7 +116,7 @@ fn housekeeping_without_work_changes_nothing() {
 }
 
 #[test]
-fn old_tombstones_are_swept_in_steps_once_two_windows_have_passed() {
+fn tombstones_are_swept_incrementally_after_two_retention_windows() {
     let mut play = TestKeyspace::default();
     let tombstones = |play: &TestKeyspace| records(play.keyspace.engine(), &[1, 0x10]).len();
     housekeep(&mut play, 0, 0);

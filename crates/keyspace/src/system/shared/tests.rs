@@ -78,7 +78,7 @@ fn a_shard_in_format_4_copies_neither_the_cache_list_nor_the_policy_that_relies_
 }
 
 #[test]
-fn each_change_of_the_root_reaches_the_shard_with_its_acl_versions() {
+fn a_shard_copies_each_user_function_and_setting_change_from_the_root_group() {
     let (mut root, mut shard) = (TestKeyspace::in_format(4), TestKeyspace::in_format(4));
     put_user(&mut root, "root", "on role:root");
     put_user(&mut root, "ann", "on +get");
@@ -114,7 +114,7 @@ fn many_users_are_copied_in_several_entries() {
 }
 
 #[test]
-fn a_difference_that_is_late_or_from_an_older_root_changes_nothing() {
+fn a_shard_ignores_a_late_or_outdated_update_from_the_root_group() {
     let [mut root, mut behind, mut shard] = [4; 3].map(TestKeyspace::in_format);
     for root in [&mut root, &mut behind] {
         put_user(root, "ann", "on +@all");

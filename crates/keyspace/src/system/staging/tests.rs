@@ -99,7 +99,7 @@ fn a_staged_command_has_the_same_effect_as_the_original_command() {
 }
 
 #[test]
-fn a_sorted_set_with_several_levels_of_fences_is_staged() {
+fn a_large_sorted_set_stored_in_pieces_has_correct_ranks() {
     const MEMBERS: i64 = 24_000;
     let mut play = TestKeyspace::in_format(3);
     let members = Vec::from_iter((0..MEMBERS).map(|n| format!("{n} m{n}")));
@@ -140,7 +140,7 @@ fn a_result_is_refused_if_it_takes_too_much_memory_however_large_its_sources_are
 }
 
 #[test]
-fn nothing_is_published_if_the_command_would_have_another_result_by_then() {
+fn a_staged_result_is_not_published_if_a_concurrent_write_made_it_stale() {
     for (line, meanwhile, is_published) in [
         ("ZUNIONSTORE to 2 z none", "ZINCRBY z 1 m1", false),
         ("ZUNIONSTORE to 2 z none", "SADD none m", false),
@@ -171,7 +171,7 @@ fn nothing_is_published_if_the_command_would_have_another_result_by_then() {
 }
 
 #[test]
-fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
+fn failing_or_cancelled_commands_and_streams_with_groups_are_not_staged() {
     let mut play = filled(200);
     play.run("XGROUP CREATE x g 0");
     for line in ["SUNIONSTORE to s z", "COPY z s", "COPY z to DB", "COPY none to", "COPY x to"] {
@@ -183,7 +183,7 @@ fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
 }
 
 #[test]
-fn duplicate_early_and_late_steps_do_no_harm() {
+fn duplicate_or_out_of_order_stage_commands_do_not_corrupt_the_result() {
     let mut play = filled(1500);
     let StagingPlan { pieces, publish, .. } = plan_for(&mut play, "COPY s to REPLACE").unwrap();
     let steps = [&pieces[1], &pieces[0], &pieces[0], &publish, &pieces[1], &publish];

@@ -62,7 +62,7 @@ fn change_roles(play: &mut TestKeyspace, words: &[&[u8]]) -> Reply {
 }
 
 #[test]
-fn roles_and_authentication_are_the_same_after_a_restart_and_only_a_loss_ends_an_acl_version() {
+fn role_changes_persist_and_only_revoking_permissions_invalidates_an_acl_version() {
     let (mut play, read_k) = (TestKeyspace::in_format(4), b"\x01\0\0\0\x01k\0\0\0\0".as_slice());
     assert_eq!(change_roles(&mut play, &[b"ENABLE"]), Reply::Nil, "there is no root");
     assert_eq!(put(&mut play, "root", 0, "0", "on role:root role:r"), Reply::Ok);
@@ -87,7 +87,7 @@ fn roles_and_authentication_are_the_same_after_a_restart_and_only_a_loss_ends_an
 }
 
 #[test]
-fn before_format_4_a_lease_confined_to_ranges_is_refused_as_older_members_refuse_it() {
+fn the_range_and_within_options_of_lease_commands_are_syntax_errors_before_format_4() {
     for (format, is_known) in [(3, false), (4, true)] {
         let mut play = TestKeyspace::in_format(format);
         play.run("VKV.LEASE GRANT 9 ID 1");

@@ -78,7 +78,7 @@ fn an_absent_key_that_was_created_and_deleted_again_aborts() {
 }
 
 #[test]
-fn a_key_that_expired_and_was_removed_aborts_and_its_successor_too() {
+fn removing_an_expired_key_aborts_watches_from_before_and_after_its_creation() {
     let mut play = TestKeyspace::default();
     let absent = watch(&mut play, "k");
     play.run("SET k v PX 5");
@@ -91,7 +91,7 @@ fn a_key_that_expired_and_was_removed_aborts_and_its_successor_too() {
 }
 
 #[test]
-fn a_key_seen_expired_does_not_abort_when_it_is_removed() {
+fn a_watch_on_an_already_expired_key_survives_the_removal_of_the_key() {
     let mut play = TestKeyspace::default();
     play.run("SET k v PX 5");
     play.now_ms += 5;
@@ -111,13 +111,13 @@ fn flushing_or_swapping_empty_databases_aborts_nothing() {
 }
 
 #[test]
-fn databases_swapped_there_and_back_abort() {
+fn swapping_databases_and_swapping_them_back_aborts_a_watch() {
     assert!(!survives(&["SET k v"], &["SWAPDB 0 1", "SWAPDB 0 1"]));
     assert!(!survives(&["SELECT 1", "SET k v", "SELECT 0"], &["SWAPDB 0 1", "SWAPDB 1 0"]));
 }
 
 #[test]
-fn a_watch_of_an_absent_key_from_before_the_floor_aborts() {
+fn a_watch_on_an_absent_key_aborts_once_it_outlives_tombstone_retention() {
     let mut play = TestKeyspace::default();
     let old = watch(&mut play, "k");
     play.run("SET l v");
@@ -133,7 +133,7 @@ fn a_watch_of_an_absent_key_from_before_the_floor_aborts() {
 }
 
 #[test]
-fn a_transaction_sees_its_watches_before_its_own_commands() {
+fn a_watch_with_a_wrong_revision_or_an_invalid_database_fails_the_check() {
     let mut play = TestKeyspace::default();
     let key = watch(&mut play, "k");
     let held = play.entry(|keyspace| keyspace.watches_hold([key, key]).unwrap());
@@ -145,7 +145,7 @@ fn a_transaction_sees_its_watches_before_its_own_commands() {
 }
 
 #[test]
-fn other_keys_rarely_share_a_bucket() {
+fn deleting_unrelated_keys_rarely_aborts_a_watch_on_an_absent_key() {
     let mut play = TestKeyspace::default();
     let watches: Vec<_> = (0..200).map(|number| format!("{{tag}}watched:{number}")).collect();
     let seen = watch(&mut play, "k").seen;

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_is_found_and_counted_at_any_position_in_and_after_the_blocks() {
+    fn byte_search_and_bit_count_are_correct_at_every_offset_of_blocks_and_tail() {
         let len = 2 * BLOCK_BYTES + 13;
         for (skipped, other, ones) in [(0, 0x81, 2), (0xff, 0xfe, 8 * len as u64 - 1)] {
             assert_eq!(find_other(&vec![skipped; len], skipped), None);

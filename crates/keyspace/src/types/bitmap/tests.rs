@@ -73,7 +73,7 @@ fn a_string_becomes_raw_when_one_of_its_bits_changes() {
 }
 
 #[test]
-fn a_string_that_is_named_often_is_combined_once() {
+fn bitop_is_correct_when_a_source_key_is_repeated_many_times() {
     let mut play = TestKeyspace::default();
     play.say("SETBIT long 8388607 1");
     play.say("SETBIT short 0 1");

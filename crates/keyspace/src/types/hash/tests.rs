@@ -85,7 +85,7 @@ fn a_hash_keeps_its_expiry_and_its_type() {
 }
 
 #[test]
-fn scan_and_random_fields_of_a_small_hash() {
+fn hscan_and_hrandfield_return_fields_of_a_small_hash_and_reject_bad_options() {
     play(&[
         ("HSCAN h 0", "[\"0\" []]"),
         ("HRANDFIELD h", "nil"),

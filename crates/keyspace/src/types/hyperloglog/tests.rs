@@ -123,7 +123,7 @@ fn a_change_of_a_few_registers_gives_the_same_bytes_as_encoding_all_of_them() {
 }
 
 #[test]
-fn a_change_makes_the_distant_runs_of_a_sparse_sketch_canonical() {
+fn updating_one_register_normalizes_all_runs_of_a_sparse_sketch() {
     // Divided zeros, few zeros in two bytes, and a short run before an equal one.
     for odd in [&[0x01, 0x01, 0x80][..], &[0x40, 0x03, 0x80], &[0x01, 0x80, 0x81]] {
         let rest = [0x84, 0x7f, 0xf9];
@@ -177,7 +177,7 @@ fn a_count_is_computed_once_for_each_value_of_a_key() {
 }
 
 #[test]
-fn a_dense_sketch_is_patched_from_format_7_on_and_loses_the_count_that_redis_cached() {
+fn from_format_7_pfadd_patches_a_dense_sketch_and_invalidates_its_cached_count() {
     let [(old, rewritten), (new, patched)] = [6, 7].map(|format| {
         let mut play = TestKeyspace::in_format(format);
         play.run(&format!("PFADD p{}", String::from_iter((0..2000).map(|n| format!(" e{n}")))));

@@ -132,7 +132,7 @@ fn only_writes_that_modify_a_document_emit_an_event() {
 }
 
 #[test]
-fn from_format_6_a_merge_appends_a_member_that_an_inner_match_has_deleted() {
+fn from_format_6_json_merge_puts_a_deleted_and_re_added_object_member_last() {
     // The inner match deletes `b` and adds `a`. The outer match then adds `b` again.
     let patch = r#"{"b":null,"a":{"b":2}}"#;
     for (format, inner) in [(5, r#"{"b":2,"a":{"b":2}}"#), (6, r#"{"a":{"b":2},"b":2}"#)] {
@@ -195,7 +195,7 @@ fn long_commands_leave_the_event_loop_and_short_ones_do_not() {
 }
 
 #[test]
-fn an_expensive_validation_for_dd_leaves_the_event_loop_instead_of_failing() {
+fn an_expensive_dropindex_dd_is_deferred_to_a_worker_instead_of_failing() {
     // Finding the values dominates the work of the first path, and testing them that of the second.
     for (path, count) in [("$..[?($..x)]", 15_000), ("$[0]", 200_000)] {
         let mut play = with_document(&format!("[{}]", zeros(count)));
@@ -224,7 +224,7 @@ fn writes_that_multiply_their_input_respect_the_memory_limit() {
 }
 
 #[test]
-fn a_reply_that_repeats_a_value_is_refused_beyond_its_memory() {
+fn a_reply_that_repeats_a_value_is_refused_above_the_read_memory_budget() {
     let play = with_document(&format!(r#"[{{"{}":1}}]"#, "x".repeat(1000)));
     let lines = ["GET", "OBJKEYS", "RESP"].map(|name| format!("JSON.{name} k ${}", zeros(200)));
     for line in lines.into_iter().chain([format!("JSON.MGET {}$", "k ".repeat(200))]) {

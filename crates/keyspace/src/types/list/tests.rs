@@ -56,7 +56,7 @@ fn elements_are_pushed_and_popped_at_both_ends() {
 }
 
 #[test]
-fn elements_change_in_the_middle() {
+fn lset_linsert_lrem_and_ltrim_edit_a_list() {
     play(&[
         ("LSET l 0 a", "(Err) no such key"),
         ("RPUSH l a b a c a", "5"),

@@ -136,7 +136,7 @@ fn small_and_large_sets_match_a_model() {
 }
 
 #[test]
-fn a_long_member_is_not_repeated_beyond_the_size_of_a_reply() {
+fn srandmember_with_a_negative_count_is_refused_if_the_reply_is_too_large() {
     let mut play = TestKeyspace::default();
     play.run(&format!("SADD set {}", "m".repeat(100_000)));
     assert!(play.say("SRANDMEMBER set -3000").contains("ask for fewer elements"));
@@ -150,7 +150,7 @@ fn with_members(count: usize) -> TestKeyspace {
 }
 
 #[test]
-fn pops_take_the_same_members_with_and_without_hints() {
+fn spop_removes_the_same_members_whether_or_not_the_batch_is_announced_ahead() {
     let (spop, args) = (command::spec(CommandId::Spop), OwnedArgs::new(["SPOP", "s"]));
     let digests = [false, true].map(|is_hinted| {
         let mut play = with_members(12_000);

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_in_the_order_of_scores() {
+    fn encoded_scores_sort_in_numeric_order_and_round_trip() {
         let scores = [
             f64::NEG_INFINITY,
             f64::MIN,

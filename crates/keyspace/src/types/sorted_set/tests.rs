@@ -159,7 +159,7 @@ fn ranges_select_by_rank_by_score_or_by_name() {
 }
 
 #[test]
-fn ranges_are_removed_and_ends_are_popped() {
+fn zremrange_and_pop_commands_remove_the_selected_members() {
     play(&[
         ("ZADD z 1 a 2 b 3 c 4 d 5 e 6 f 7 g 8 h", "8"),
         ("ZREMRANGEBYRANK z 0 0", "1"),
@@ -257,7 +257,7 @@ fn sorted_sets_are_united_intersected_and_subtracted() {
 }
 
 #[test]
-fn scan_and_random_members_of_a_small_sorted_set() {
+fn zscan_and_zrandmember_return_the_members_of_a_small_sorted_set() {
     play(&[
         ("ZSCAN z 0", "[\"0\" []]"),
         ("ZRANDMEMBER z", "nil"),
@@ -511,7 +511,7 @@ fn top_level(play: &TestKeyspace) -> u8 {
 }
 
 #[test]
-fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
+fn ranks_stay_correct_as_random_writes_grow_and_shrink_a_multi_level_rank_index() {
     let (mut play, mut rng) = (TestKeyspace::in_format(3), TestRng(7));
     // Members are named after their scores, so that the model is a set of numbers.
     let (mut model, mut highest) = (BTreeMap::<u64, u64>::new(), 0);
@@ -592,7 +592,7 @@ impl Reader for VisitCounter<'_> {
 }
 
 #[test]
-fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
+fn the_first_zadd_in_format_3_upgrades_a_flat_rank_index_to_multiple_levels() {
     let mut play = large(30_000);
     // This member is the second of its stretch, so that almost only fences are read.
     let records_of_a_rank = |play: &mut TestKeyspace| {
@@ -616,7 +616,7 @@ fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
 
 /// Replicas must write the same fences, regardless of how many members each command adds.
 #[test]
-fn many_members_of_one_command_leave_the_same_fences_and_are_not_searched_for_one_by_one() {
+fn one_large_zadd_writes_the_same_records_as_many_small_zadds_with_less_work() {
     let mut rng = TestRng(11);
     let pairs = (0..20_000).map(|_| format!("{} {}", rng.below(9_000), rng.below(15_000)));
     let pairs = Vec::from_iter(pairs);

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn xautoclaim_is_estimated_by_its_last_count() {
+    fn the_entry_estimate_for_xautoclaim_uses_the_last_count_option() {
         let args = OwnedArgs::new("XAUTOCLAIM k g c 0 0 COUNT 1 JUSTID COUNT 5000".split(' '));
         assert_eq!(entries_asked(Id::Xautoclaim, args.as_args()), Some(5000 * ATTEMPTS));
     }

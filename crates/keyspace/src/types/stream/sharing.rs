@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn each_consumer_is_written_once_with_all_its_changes_whichever_was_read_first() {
+    fn the_digest_does_not_depend_on_the_order_in_which_consumers_are_updated() {
         let expected = digest_after(&["a", "a", "b", "b", "c"]);
         assert_eq!(digest_after(&["b", "c", "a", "b", "a"]), expected);
         assert_eq!(digest_after(&["c", "b", "b", "a", "a"]), expected);

@@ -136,7 +136,7 @@ fn entries_are_removed_by_id_from_the_beginning_or_all_at_once() {
 }
 
 #[test]
-fn an_approximate_bound_removes_whole_hundreds() {
+fn approximate_xtrim_removes_entries_in_multiples_of_one_hundred() {
     let mut play = TestKeyspace::default();
     for id in 1..=550 {
         play.say(&format!("XADD s {id} a 1"));
@@ -568,7 +568,7 @@ fn a_group_has_never_read_more_than_was_added() {
 }
 
 #[test]
-fn a_released_entry_has_no_idle_time_and_its_delivery_count_saturates() {
+fn xnack_clears_the_idle_time_and_the_delivery_count_does_not_overflow() {
     play_on(
         TestKeyspace::in_format(3),
         &[
@@ -583,7 +583,7 @@ fn a_released_entry_has_no_idle_time_and_its_delivery_count_saturates() {
 }
 
 #[test]
-fn a_returned_entry_leaves_a_last_id_that_fits_signed_integers() {
+fn from_format_7_undoing_a_delivery_leaves_a_last_delivered_id_that_fits_in_i64() {
     for (format, removal, last, lag) in [
         (7, "XLEN s", "2-5", "1"),
         // The deletion has made the lag unknown, even before the read.

@@ -65,7 +65,7 @@ fn later_pages_do_not_walk_the_range(mut node: Node, count: i64) {
 }
 
 #[test]
-fn a_page_of_a_list_in_memory_does_not_walk_the_range() {
+fn a_paginated_range_in_memory_does_not_scan_all_keys() {
     let is_long = std::env::var_os("QUORATE_TEST_ALL").is_some();
     let count = if is_long { 1_000_000 } else { 40_000 };
     let node = with_keys(Node::in_memory(), count);
@@ -77,14 +77,14 @@ fn a_page_of_a_list_in_memory_does_not_walk_the_range() {
 }
 
 #[test]
-fn a_list_on_disk_walks_the_range_once_and_not_on_the_event_loop() {
+fn a_paginated_range_on_disk_scans_all_keys_only_once_and_off_the_event_loop() {
     let node = with_keys(Node::on_disk(), 10_000);
     assert_eq!(within_a_turn(&node, &page(0, 0)), None);
     later_pages_do_not_walk_the_range(node, 10_000);
 }
 
 #[test]
-fn an_old_page_scans_neither_a_long_history_of_one_key_nor_all_deleted_keys() {
+fn a_range_at_an_old_revision_scans_neither_a_long_history_nor_all_deleted_keys() {
     let mut node = with_keys(Node::in_memory(), 10_000);
     let revision = node.run(&page(0, 0)).unwrap().revision;
     (0..5000).for_each(|_| drop(node.run(&Put::new(name(3), "v"))));
@@ -94,7 +94,7 @@ fn an_old_page_scans_neither_a_long_history_of_one_key_nor_all_deleted_keys() {
 }
 
 #[test]
-fn a_large_deletion_is_rolled_back_on_the_event_loop_and_cleaned_up_in_rounds() {
+fn a_large_prefix_delete_is_deferred_off_the_event_loop_and_cleaned_up_in_rounds() {
     let mut node = with_keys(Node::in_memory(), 10_000);
     node.say("VKV.PUT /other w");
     let (before, digest) = (node.keyspace.versioned(), node.keyspace.digest());

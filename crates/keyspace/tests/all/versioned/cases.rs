@@ -94,7 +94,7 @@ fn an_import_keeps_revisions_and_shows_nothing_before_its_end() {
 }
 
 #[test]
-fn a_recovered_state_skips_revisions_by_the_time_that_is_lost() {
+fn recovery_advances_the_revision_further_the_more_time_was_lost() {
     for (lost_seconds, skipped) in [(0, 1 << 30), (86_400, (1 << 30) + 8_640_000_000)] {
         let mut node = Node::in_memory();
         let recover = |node: &mut Node| {
@@ -127,7 +127,7 @@ fn the_oldest_history_is_found_by_its_age_or_its_size() {
 }
 
 #[test]
-fn leases_without_an_id_get_different_ones_that_a_double_can_hold() {
+fn generated_lease_ids_are_distinct_and_below_two_to_the_53() {
     let mut node = Node::in_memory();
     let ids = [(); 2].map(|()| node.run(&LeaseGrant { ttl: 5, id: 0 }).unwrap().id);
     assert!(ids[0] != ids[1] && ids.iter().all(|id| (1..1 << 53).contains(id)), "{ids:?}");
@@ -145,7 +145,7 @@ fn lease_with(node: &mut Node, id: i64, count: usize, mebibytes: usize) {
 }
 
 #[test]
-fn a_step_of_the_clock_deletes_a_bounded_amount_and_an_ended_lease_is_never_renewed() {
+fn lease_expiry_deletes_keys_in_bounded_steps_and_an_expired_lease_is_not_renewed() {
     for mut node in [Node::in_memory(), Node::on_disk()] {
         lease_with(&mut node, 1, 5, 20);
         lease_with(&mut node, 2, 1, 0);
@@ -188,7 +188,7 @@ fn matching_the_patterns_of_a_revocation_has_a_work_limit() {
 }
 
 #[test]
-fn a_sorted_range_counts_the_large_keys_that_replace_its_first_ones() {
+fn a_sorted_limited_range_is_refused_if_the_selected_values_exceed_the_reply_limit() {
     let mut node = Node::in_memory();
     lease_with(&mut node, 1, 15, 0);
     lease_with(&mut node, 2, 15, 20);
@@ -198,7 +198,7 @@ fn a_sorted_range_counts_the_large_keys_that_replace_its_first_ones() {
 }
 
 #[test]
-fn other_reads_may_overtake_a_write_of_versioned_keys_and_reads_of_them_overtake_nothing() {
+fn redis_reads_may_overtake_versioned_writes_but_versioned_reads_overtake_no_write() {
     for line in ["VKV.PUT k v", "VKV.LEASE KEEPALIVE 1"] {
         let call = call(line);
         assert!(written_keys(call.spec, call.args.as_args(), |key| panic!("{key:?}")), "{line}");
@@ -210,7 +210,7 @@ fn other_reads_may_overtake_a_write_of_versioned_keys_and_reads_of_them_overtake
 }
 
 #[test]
-fn a_long_transaction_gets_the_released_error_until_the_cluster_format_allows_it() {
+fn a_txn_above_128_operations_is_refused_in_format_4_and_accepted_in_format_5() {
     let released = "too many operations in txn request; the limits are 128 in a branch, 2048 in \
                     all, and 12 levels";
     for (op, count) in [(" THEN DEL k", 129), (" THEN RANGE k", 129), (" THEN RANGE k", 3000)] {

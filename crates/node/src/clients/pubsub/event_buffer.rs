@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_members_of_a_process_share_one_limit() {
+    fn the_event_buffers_of_all_shards_on_a_node_share_one_memory_limit() {
         let all = Arc::<AtomicUsize>::default();
         let key = vec![0; NODE_BYTES_MAX / 100];
         let mut members =

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn acknowledgements_and_positions_come_back_as_they_were_sent() {
+    fn ack_and_position_control_messages_round_trip() {
         let (feed, request) = (u64::MAX, AckRequest::Resend);
         let ack = Ack { feed, next: 300, uptime_ms: 5, detour: 2, is_complete: true, request };
         let (restart_age_ms, end) = (None, Some(0));

@@ -81,7 +81,7 @@ mod tests {
     use crate::clients::pubsub::tests::message;
 
     #[test]
-    fn each_run_returns_its_messages_in_order() {
+    fn a_packed_batch_of_messages_unpacks_in_order() {
         let mut open = OpenRun::default();
         let messages = [message("a", "1"), message("a", ""), message("", "3"), message("a", "4")];
         for _ in 0..2 {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_message_ends_its_run_and_is_not_copied() {
+    fn a_large_message_closes_its_batch_and_is_not_copied() {
         let mut open = OpenRun::default();
         let messages = [message("a", "1"), message("a", vec![0; ZERO_COPY_BYTES_MIN])];
         assert_eq!(messages.each_ref().map(|message| open.push(message)), [false, true]);
@@ -102,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_empty_messages_is_bounded() {
+    fn a_batch_of_empty_messages_closes_within_1024_messages() {
         let mut open = OpenRun::default();
         assert!((0..1024).any(|_| open.push(&message("", ""))));
     }
 
     #[test]
-    fn no_message_follows_a_malformed_one() {
+    fn unpacking_a_batch_stops_at_the_first_malformed_message() {
         let mut open = OpenRun::default();
         for payload in [vec![1], vec![2], vec![0; ZERO_COPY_BYTES_MIN]] {
             open.push(&message("a", payload));

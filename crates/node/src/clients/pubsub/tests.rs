@@ -169,7 +169,7 @@ fn a_slow_subscriber_is_cut_off_and_the_others_miss_nothing() {
 }
 
 #[test]
-fn a_raised_output_limit_keeps_a_slow_subscriber_beyond_the_ceiling_of_the_pool() {
+fn a_raised_pubsub_output_limit_lets_a_slow_subscriber_exceed_the_buffer_pool_limit() {
     let pool = Pool::with_limit(80 << 20);
     pool.set_output_limits(pool.output_limits().with("pubsub 500mb 0 0").unwrap());
     let hub = Hub::new(&pool);
@@ -187,7 +187,7 @@ fn a_raised_output_limit_keeps_a_slow_subscriber_beyond_the_ceiling_of_the_pool(
 }
 
 #[test]
-fn the_smallest_pool_delivers_the_largest_message() {
+fn a_maximum_size_message_is_delivered_under_the_smallest_memory_limit() {
     let pool = Pool::default();
     pool.set_max_memory(1);
     let hub = Hub::new(&pool);
@@ -458,7 +458,7 @@ fn a_large_fan_out_spans_several_iterations_and_reaches_each_subscriber_once() {
 }
 
 #[test]
-fn a_client_that_has_waited_behind_the_shards_gets_its_count_in_order() {
+fn a_queued_publish_is_delivered_before_a_later_one_and_gets_its_receiver_count() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     one.subscribe(&[channel("a")]).unwrap();

@@ -58,7 +58,7 @@ fn a_noloop_broadcast_omits_only_keys_that_no_other_client_has_written() {
 }
 
 #[test]
-fn a_gap_a_snapshot_and_too_much_work_invalidate_everything() {
+fn lost_changes_a_snapshot_or_too_many_changes_invalidate_all_tracked_keys() {
     let many = written(&vec![("k", None); STEPS_MAX + 1]).changes;
     for changes in [vec![Change::Gap { events: 0 }], vec![Change::Snapshot], many] {
         let mut tracking = Tracking::default();
@@ -115,7 +115,7 @@ fn closed_connections_do_not_accumulate_as_readers_of_an_unchanged_key() {
 }
 
 #[test]
-fn a_read_that_is_not_tracked_is_invalidated_at_once() {
+fn a_read_of_too_many_keys_or_while_tracking_lags_is_invalidated_immediately() {
     let mut tracking = Tracking::default();
     let (id, queue) = register(&mut tracking);
     tracking.read(id, &vec![&b"k"[..]; READ_KEYS_MAX + 1]);

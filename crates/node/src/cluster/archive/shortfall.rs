@@ -72,12 +72,12 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_always_slightly_behind_records_no_watermark() {
+    fn a_member_that_is_always_slightly_behind_records_no_missing_entries() {
         assert!(watermarks(|second| second, |second| second + 5).is_empty());
     }
 
     #[test]
-    fn a_stalled_member_records_one_watermark_per_timeout_while_the_log_grows() {
+    fn a_stalled_member_records_its_missing_entries_once_per_timeout_as_the_log_grows() {
         assert_eq!(watermarks(|_| 0, |second| second + 1), [1, 12, 23]);
         assert_eq!(watermarks(|_| 0, |_| 7), [7]);
     }

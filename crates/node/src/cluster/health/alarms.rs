@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_of_the_pool_is_logged_once_and_named_for_five_minutes() {
+    fn each_exceeded_buffer_limit_is_logged_once_and_stays_in_the_alarm_five_minutes() {
         let (mut alarms, pool) = (Alarms::default(), Pool::default());
         let mut check = |second, refusing: Option<Consumer>| {
             refusing.into_iter().for_each(|it| pool.account_of(it).note_refusal());

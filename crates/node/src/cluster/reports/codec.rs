@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_shard_with_cache_keys_reports_its_kept_bytes() {
+    fn only_a_shard_that_can_evict_cache_keys_reports_its_non_evictable_bytes() {
         let shards =
             [(1, None), (2, Some(true)), (3, Some(false))].map(|(id, can_evict_caches)| {
                 let status = Status { can_evict_caches, ..Status::default() }.into();

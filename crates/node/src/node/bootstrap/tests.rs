@@ -40,7 +40,7 @@ fn a_node_waits_for_the_expected_number_of_nodes() {
 }
 
 #[test]
-fn conflicting_settings_names_and_pledges_are_reported() {
+fn mismatched_node_counts_duplicate_names_and_conflicting_cluster_ids_are_reported() {
     let five = NodeInfo { expect: 5, ..info(2) };
     assert!(
         waits_for(&info(1), &[five, info(3)])
@@ -209,7 +209,7 @@ fn without_disk_loss_all_nodes_can_start_from_every_reachable_state() {
 }
 
 #[test]
-fn nodes_agree_on_the_number_of_shards_before_they_pledge() {
+fn nodes_must_agree_on_the_number_of_shards_before_committing_to_a_cluster_id() {
     let with =
         |number, shards| NodeInfo { sharding: NodeShardingRole::Root { shards }, ..info(number) };
     assert!(

@@ -107,14 +107,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_contain_no_separators_quotes_or_control_characters() {
+    fn separators_quotes_and_control_characters_in_user_names_are_escaped() {
         assert_eq!(escape("zoë@shop-1".as_bytes()), "zoë@shop-1");
         assert_eq!(escape(b"a,b='`\x1b\xff"), r"a\x2cb\x3d\x27\x60\x1b\xff");
         assert_ne!(escape(br"\xff"), escape(b"\xff"));
     }
 
     #[test]
-    fn old_load_counts_only_in_the_totals() {
+    fn old_write_load_counts_in_the_total_metrics_but_not_in_the_recent_metrics() {
         let (ledger, mut figures) = (LoadByUser::default(), Figures::default());
         let load = Load { cost: 7, waited: Duration::from_millis(250), evictions: 3 };
         let now = Duration::from_secs(10);

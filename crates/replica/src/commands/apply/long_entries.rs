@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_that_were_in_the_memory_all_reach_their_clients() {
+    fn large_replies_to_blocked_clients_are_buffered_up_to_a_memory_based_limit() {
         let job = |_| Reply::Array(vec![Reply::Bulk(vec![0; 20 << 20].into())]);
         assert_eq!(kept(2 << 30, (0..16).map(job)), 16);
         assert_eq!(kept(64 << 20, (0..16).map(job)), 13);

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fixed_program_is_forgotten_even_if_another_member_still_reports_it() {
+    fn an_old_cross_slot_request_expires_even_if_another_member_still_reports_it() {
         let mut history = CrossSlotHistory::default();
         for (name, day) in [("fixed", 1), ("weekly", 1), ("weekly", 8), ("wrong-clock", 900)] {
             history.record(name, day * DAY_MS, String::new);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_history_keeps_the_most_recent_kinds() {
+    fn a_full_history_keeps_the_most_recently_seen_request_types() {
         let mut history = CrossSlotHistory::default();
         (1..=10).chain([1]).for_each(|n| history.record(&n.to_string(), n, || "x\n".repeat(999)));
         assert_eq!(names(&history), "3 4 5 6 7 8 9 10");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_newer_request_of_a_client_replaces_the_example() {
+    fn the_stored_example_is_replaced_by_a_newer_request_but_not_by_a_log_replay() {
         let mut history = CrossSlotHistory::default();
         for (at_ms, text) in [(2000, "first"), (3000, "newer"), (1000, "older"), (4000, "")] {
             history.record("MSET", at_ms, || text.to_owned());

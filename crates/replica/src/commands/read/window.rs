@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_overlap_only_between_distant_members_and_within_a_limit() {
+    fn read_index_rounds_overlap_more_as_the_round_trip_time_grows_up_to_a_limit() {
         for (micros, expected) in [(80, 1), (599, 1), (2_000, 6), (200_000, ROUNDS_MAX)] {
             let mut window = ReadIndexLimiter::default();
             assert_eq!(size(&window), 1);
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_slow_rounds_change_nothing_and_a_longer_round_trip_is_learned() {
+    fn the_limit_on_concurrent_read_index_rounds_rises_only_after_many_slow_rounds() {
         let mut window = ReadIndexLimiter::default();
         window.note(Duration::from_micros(100));
         (0..10).for_each(|_| window.note(Duration::from_millis(20)));

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_often_writes_is_rarely_tested_and_an_idle_one_soon_runs_as_a_read() {
+    fn a_script_is_predicted_to_write_if_it_often_writes_and_to_read_once_it_stops() {
         assert_eq!(predicted(|ms| ms < 2), (9_998, 1));
         assert!(matches!(predicted(|_| true), (0, ..20)));
         assert!(matches!(predicted(|ms| ms % 2 == 0), (_, ..20)));

@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_command_takes_no_more_than_a_part_of_the_memory_for_those_that_wait() {
+    fn blocked_commands_have_an_individual_and_a_total_memory_limit() {
         let clients = BlockedClients::default();
         assert_eq!(clients.refusal(100, 1), None);
         let refused = clients.refusal(1 << 20, 1 << 17);

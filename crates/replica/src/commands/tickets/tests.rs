@@ -57,7 +57,7 @@ impl QueueFixture {
 }
 
 #[test]
-fn the_oldest_are_tried_and_no_more_than_will_find_something() {
+fn a_push_retries_the_oldest_blocked_pops_and_only_one_per_element() {
     let mut play = QueueFixture::new();
     for ticket in [12, 10, 11] {
         play.wait(ticket, NODE, "BLPOP q 0");
@@ -79,7 +79,7 @@ fn the_oldest_are_tried_and_no_more_than_will_find_something() {
 }
 
 #[test]
-fn what_one_leaves_is_for_the_next() {
+fn a_blocked_pop_is_retried_when_an_older_pop_leaves_an_element_behind() {
     let mut play = QueueFixture::new();
     play.wait(10, NODE, "BLPOP a b 0");
     play.wait(11, NODE, "BLPOP b 0");
@@ -111,7 +111,7 @@ fn only_the_awaited_type_unblocks_a_command_and_a_move_waits_on_its_source() {
 }
 
 #[test]
-fn of_each_group_as_many_are_tried_as_there_are_new_entries_for() {
+fn each_consumer_group_retries_only_as_many_readers_as_the_new_entries_can_serve() {
     let mut play = QueueFixture::new();
     play.apply("XADD s 1-0 f v");
     play.apply("XGROUP CREATE s g $");
@@ -143,7 +143,7 @@ fn of_each_group_as_many_are_tried_as_there_are_new_entries_for() {
 }
 
 #[test]
-fn nothing_is_tried_for_a_node_that_is_lost_until_it_hands_in_anew() {
+fn blocked_pops_of_a_lost_node_are_not_retried_until_the_node_registers_them_again() {
     let mut play = QueueFixture::new();
     let epoch = play.queue.begin_epoch(NODE, Term(1), &mut play.keyspace);
     play.wait(10, NODE, "BLPOP q 0");
@@ -158,7 +158,7 @@ fn nothing_is_tried_for_a_node_that_is_lost_until_it_hands_in_anew() {
 }
 
 #[test]
-fn workers_on_many_queues_enter_and_leave_over_several_iterations_in_their_order() {
+fn pops_on_many_keys_are_registered_and_removed_in_order_over_several_iterations() {
     let mut fixture = QueueFixture::new();
     let queues = Vec::from_iter((0..1024).map(|number| format!("q{number}"))).join(" ");
     let per_iteration = (ITERATION_KEYS / 1024) as u64;

@@ -357,7 +357,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_quarter_of_the_time_may_be_spent_and_little_is_saved_up() {
+    fn cleanup_uses_a_quarter_of_the_time_and_saves_up_only_a_short_burst() {
         let mut allowance = BackgroundBudget::new(20 * MS);
         let (mut now, mut spent) = (Mono::default() + 1000 * MS, Duration::ZERO);
         let end = now + 1000 * MS;
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_grow_and_follow_each_other_while_they_leave_something() {
+    fn cleanup_rounds_repeat_and_grow_while_garbage_remains() {
         struct FixedClock(Mono);
         impl Clock for FixedClock {
             fn now(&self) -> Mono {
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_that_fall_behind_for_seconds_get_half_of_the_time_until_all_is_done() {
+    fn cleanup_that_is_behind_for_seconds_gets_half_of_the_time_until_it_catches_up() {
         let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let first = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!((240 * MS..300 * MS).contains(&first), "{first:?}");
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn more_garbage_is_removed_at_once_while_that_is_quick_or_commits_are_slow() {
+    fn cleanup_rounds_grow_while_they_are_short_compared_with_the_commit_latency() {
         let mut rounds = CleanupScheduler::new(!ON_DISK);
         let mut times = |(took, commit)| {
             let round = rounds.begin(Index(1), Mono::default(), 0);
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_for_reading_a_rounds_records_counts_as_its_own() {
+    fn fetching_records_from_disk_counts_against_the_time_budget_of_cleanup() {
         let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default() + 1000 * MS);
         rounds.begin(Index(1), now, 0);
         rounds.fetch(Index(1), now + MS);
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_beside_writes_removes_twice_the_records_that_they_add() {
+    fn a_cleanup_round_removes_twice_as_many_records_as_concurrent_writes_add() {
         let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default());
         rounds.begin(Index(0), now, 1_000_000);
         rounds.end(10 * MS, now, true);
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_does_not_grow_however_much_clients_write() {
+    fn the_backlog_of_expired_keys_stays_bounded_under_heavy_writes() {
         const SET_BYTES: usize = 24;
         let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let (mut waiting, mut most) = (0_usize, 0);

@@ -147,13 +147,13 @@ mod tests {
     }
 
     #[test]
-    fn a_write_with_nothing_before_it_goes_at_once() {
+    fn a_write_is_not_delayed_if_no_other_write_is_in_flight() {
         let mut cx = Context::from_waker(Waker::noop());
         assert!(!GroupCommit::default().should_wait(1, 0, &InstantTimerClock, &mut cx));
     }
 
     #[test]
-    fn commands_wait_only_if_they_are_fewer_than_those_in_flight() {
+    fn writes_are_delayed_only_if_they_are_fewer_than_the_writes_in_flight() {
         let mut cx = Context::from_waker(Waker::noop());
         assert!(!GroupCommit::default().should_wait(10, 10, &InstantTimerClock, &mut cx));
         assert!(GroupCommit::default().should_wait(9, 10, &InstantTimerClock, &mut cx));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_waits_until_most_who_were_answered_are_back() {
+    fn a_write_waits_until_most_clients_of_the_previous_entry_have_written_again() {
         let woken = Arc::new(WakeFlag::default());
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_in_vain_waits_ever_more_rarely_and_again_when_clients_come_back() {
+    fn group_commit_backs_off_after_futile_waits_and_resumes_when_clients_return() {
         let mut group_commit = GroupCommit::default();
         assert_eq!(waits(&mut group_commit, 1_000, false), 10, "after 1, 3, 7, ... 255 entries");
         assert!(waits(&mut group_commit, 1_000, true) > 500);

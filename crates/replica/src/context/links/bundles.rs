@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bundle_goes_when_a_commit_has_waited_for_followers_for_too_long() {
+    fn delayed_appends_are_sent_when_a_commit_has_waited_too_long_for_followers() {
         let goes = |commit, own| {
             let ((mut bundles, mut out), cx) = (holding(), &mut Context::from_waker(Waker::noop()));
             bundles.poll((Index(commit), Index(own)), &FixedClock(OVERDUE), cx, &mut out);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_takes_the_bundle_along_unless_one_has_just_gone() {
+    fn a_heartbeat_flushes_delayed_appends_unless_they_were_flushed_recently() {
         let mut both = holding();
         both.0.heartbeat(SPARE, &FixedClock(Duration::ZERO), &mut both.1);
         add(&mut both, 4, Some(10));
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn an_urgent_or_large_append_takes_those_before_it_along() {
+    fn an_urgent_or_large_append_flushes_the_delayed_appends_before_it() {
         for bytes in [None, Some(BUNDLE_BYTES)] {
             let mut both = holding();
             add(&mut both, 4, bytes);

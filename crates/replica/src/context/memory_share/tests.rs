@@ -44,7 +44,7 @@ fn ask_all(held: [u64; 5], ask: impl Fn(&MemoryBudget, u64) -> u64) -> [u64; 5] 
 }
 
 #[test]
-fn a_member_may_take_all_that_the_others_leave_but_only_its_part_at_once() {
+fn a_replica_may_grow_into_all_unused_memory_but_only_by_its_share_at_a_time() {
     let held = [100, 700, 100, 0, 0];
     assert_eq!(ask_all(held, |it, _| it.limit(false)), [200, 800, 200, 100, 100]);
     assert_eq!(ask_all(held, |it, own| it.level(own).used), [900; 5]);
@@ -53,7 +53,7 @@ fn a_member_may_take_all_that_the_others_leave_but_only_its_part_at_once() {
 }
 
 #[test]
-fn a_first_snapshot_counts_once_when_it_has_become_the_state() {
+fn the_first_snapshot_of_a_learner_is_not_counted_twice_once_it_is_installed() {
     let neighbours = NodeUsageCounters::default();
     let (parent, _) = member(&neighbours, true, 400);
     let (mut learner, _counted) = member(&neighbours, false, 0);
@@ -73,7 +73,7 @@ fn only_the_largest_shards_evict_and_a_full_cache_is_shared_equally() {
 }
 
 #[test]
-fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
+fn with_eviction_a_replica_grows_only_into_memory_that_other_replicas_can_free() {
     let neighbours = NodeUsageCounters::default();
     let (root, mut shard) = (member(&neighbours, true, 100), member(&neighbours, false, 900));
     for (kept, expected) in [(900, 100), (890, 110), (0, 125)] {
@@ -84,7 +84,7 @@ fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
 }
 
 #[test]
-fn a_root_that_has_the_keys_evicts_only_what_the_learner_beside_it_needs() {
+fn the_root_group_evicts_only_as_much_as_the_learner_of_its_split_needs() {
     let neighbours = NodeUsageCounters::default();
     let (mut root, _) = member(&neighbours, true, 0);
     root.tell(data(990, true), 0);
@@ -121,14 +121,14 @@ fn a_leader_with_the_disk_engine_grows_only_as_far_as_other_nodes_have_space() {
 }
 
 #[test]
-fn shards_that_begin_to_evict_far_beyond_the_limit_keep_equal_parts() {
+fn enabling_eviction_far_above_the_memory_limit_gives_each_shard_an_equal_share() {
     let neighbours = NodeUsageCounters::default();
     let (mut one, _other) = (member(&neighbours, false, 2000), member(&neighbours, false, 2000));
     assert_eq!([false, true].map(|evicts| one.0.take_limit(evicts, true) / MIB), [0, 499]);
 }
 
 #[test]
-fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
+fn the_unevictable_size_of_a_shard_is_forgotten_unless_eviction_fails_again() {
     let neighbours = NodeUsageCounters::default();
     let (other, mut large) = (member(&neighbours, false, 100), member(&neighbours, false, 0));
     for (seconds, can_evict, left) in [
@@ -148,7 +148,7 @@ fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
 }
 
 #[test]
-fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_that() {
+fn a_leader_with_nothing_to_evict_may_use_the_free_memory_of_a_follower_at_once() {
     let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 700);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 290 * MIB, 500 * MIB);
     leader.hear([NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
@@ -158,7 +158,7 @@ fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_t
 }
 
 #[test]
-fn the_others_share_what_a_member_without_a_leader_leaves_but_not_when_they_have_just_returned() {
+fn replicas_make_room_for_a_cut_off_replica_only_after_30_s_with_their_own_leader() {
     let neighbours = NodeUsageCounters::default();
     let (mut first, _second) = (member(&neighbours, false, 300), member(&neighbours, false, 300));
     let mut stuck = member(&neighbours, false, 0);
@@ -239,7 +239,7 @@ impl TestNode {
 
 proptest! {
     #[test]
-    fn however_fast_shards_write_and_slowly_they_evict_none_is_held_back_before_the_machine_is_full(
+    fn no_shard_reaches_its_memory_limit_before_the_node_is_nearly_full(
         count in 1..=16_usize,
         pace in 0..20 * MIB,
         writes in vec((any::<Index>(), 0..LIMIT / 4, any::<bool>()), 0..200),
@@ -274,7 +274,7 @@ proptest! {
 }
 
 #[test]
-fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() {
+fn a_dropped_replica_leaves_its_memory_and_disk_share_to_the_remaining_replicas() {
     let neighbours = NodeUsageCounters::default();
     let (stays, goes) = (member(&neighbours, false, 0), member(&neighbours, false, 300));
     let limits = || {
@@ -287,7 +287,7 @@ fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() 
 }
 
 #[test]
-fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
+fn a_leader_limits_memory_by_the_node_that_is_closest_to_its_own_limit() {
     let neighbours = NodeUsageCounters::default();
     let (mut leader, _other) = (member(&neighbours, false, 50), member(&neighbours, false, 600));
     let load = |limit, others, part, shards| NodeMemoryUsage {
@@ -316,7 +316,7 @@ fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
 }
 
 #[test]
-fn no_limit_stays_none() {
+fn without_a_node_memory_limit_a_replica_has_no_memory_limit() {
     let neighbours = NodeUsageCounters::default();
     let _other = member(&neighbours, false, 600);
     let member = MemoryBudget::new(neighbours, false, u64::MAX);

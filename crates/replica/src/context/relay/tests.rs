@@ -48,7 +48,7 @@ fn answers_and_failures_come_back_as_they_were_sent() {
 }
 
 #[test]
-fn an_answer_that_fits_into_no_frame_is_a_failure_that_says_where_to_ask() {
+fn a_reply_too_large_for_a_frame_becomes_an_error_that_says_to_ask_the_leader() {
     let large = Reply::Bulk(vec![b'x'; ANSWER_BYTES_MAX / 2].into());
     let answer = decode_answer(encode_answer(&Ok(Reply::Array(vec![large.clone(), large]))));
     let Ok(Err(Error::NotApplied { reason, .. })) = answer else { panic!("{answer:?}") };

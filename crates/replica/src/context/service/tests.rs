@@ -45,7 +45,7 @@ fn row(name: &str, state: ServiceState) -> String {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the manual is a file of the repository")]
-fn the_guarantees_show_the_action_and_the_timeout_of_every_state() {
+fn guarantees_md_lists_the_action_and_timeout_of_every_service_state() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/start/guarantees.md");
     let page = std::fs::read_to_string(path).unwrap();
     for (name, states) in ROWS {

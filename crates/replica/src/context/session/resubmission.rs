@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kept_transaction_returns_with_its_watches_permissions_and_idempotency_key() {
+    fn a_resubmitted_transaction_keeps_its_watches_permissions_and_idempotency_key() {
         let transaction = Transaction {
             watches: vec![Watch { db: 3, key: "k".into(), revision: 8, seen: 9 }],
             calls: vec![OwnedCall { db: 3, ..OwnedCall::new(["SET", "k", "v"]).unwrap() }],
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_with_a_scope_is_not_kept() {
+    fn a_command_that_the_router_has_scoped_is_not_saved_for_resubmission() {
         let call = OwnedCall::new(["SET", "k", "v"]).unwrap();
         let put = |out: &mut Vec<u8>| entry::put_command(out, &call.as_call());
         assert!(rejected(None, put).is_some());

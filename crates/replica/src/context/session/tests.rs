@@ -57,7 +57,7 @@ fn later_writes_wait_for_a_write_that_runs_alone() {
 }
 
 #[test]
-fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
+fn dropping_the_reply_handle_of_a_write_reports_an_unknown_outcome() {
     let session = SharedSession::default();
     drop(go(&session, CommandKind::Write));
     let answer = session.poll_answer(&mut Context::from_waker(Waker::noop()));
@@ -124,7 +124,7 @@ fn an_uncollected_large_reply_delays_only_the_later_reads_of_its_session() {
 }
 
 #[test]
-fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
+fn a_full_buffer_pool_holds_back_only_large_replies_that_own_their_memory() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let _others = pool.account().charge(2 * pool.limit());
     let read = go(&SharedSession::weighing(pool.clone(), ReplyOwnership::Remade), READ);
@@ -137,7 +137,7 @@ fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
 }
 
 #[test]
-fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
+fn read_replies_count_against_the_buffer_pool_while_writes_rebuild_their_value() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let session = SharedSession::weighing(pool.clone(), ReplyOwnership::Remade);
     let stored = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
@@ -189,7 +189,7 @@ fn place(session: &SharedSession) -> ReplyHandle {
 }
 
 #[test]
-fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
+fn scan_reads_in_write_batches_are_limited_across_all_sessions_of_a_node() {
     let (views, [one, other]) = (ScanReadCounter::default(), <[SharedSession; 2]>::default());
     let place_wide = |session: &SharedSession| {
         hold(session, WIDE);
@@ -233,7 +233,7 @@ fn a_read_behind_an_unsent_write_joins_its_batch_and_delays_no_command() {
 }
 
 #[test]
-fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
+fn reads_held_behind_a_sent_write_join_the_batch_of_the_next_write() {
     let session = SharedSession::default();
     let gone = go(&session, CommandKind::Write);
     for kind in [READ, READ, CommandKind::Write] {
@@ -267,7 +267,7 @@ fn a_write_does_not_overtake_a_read_that_runs_outside_a_batch() {
 }
 
 #[test]
-fn reads_behind_one_that_is_executed_again_are_executed_again() {
+fn repeating_a_read_also_repeats_the_later_reads_of_its_session() {
     let session = SharedSession::default();
     let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&session, READ));
     [&before, &cold, &other_cold].into_iter().for_each(ReplyHandle::leave_for_lane);

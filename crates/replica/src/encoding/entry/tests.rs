@@ -110,7 +110,7 @@ proptest::proptest! {
 }
 
 #[test]
-fn what_takes_long_is_found_by_its_arguments_not_by_its_bytes() {
+fn a_command_is_classed_as_slow_to_apply_by_its_argument_count_not_its_size() {
     let part = |parts: &[&str]| {
         let mut out = Vec::new();
         put_command(&mut out, &call(parts).as_call());
@@ -134,7 +134,7 @@ fn what_takes_long_is_found_by_its_arguments_not_by_its_bytes() {
 }
 
 #[test]
-fn an_entry_with_a_very_large_value_is_long_without_a_mark() {
+fn an_entry_with_a_very_large_value_counts_as_slow_to_apply_without_being_marked() {
     for (mebibytes, expected) in [(7, false), (9, true)] {
         let mut out = Vec::new();
         put_header(&mut out);
@@ -145,7 +145,7 @@ fn an_entry_with_a_very_large_value_is_long_without_a_mark() {
 }
 
 #[test]
-fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know_nothing_of_it() {
+fn marking_an_entry_as_slow_to_apply_keeps_it_readable_by_older_versions() {
     let mut out = Vec::new();
     put_header(&mut out);
     put_command(&mut out, &call(&[&["DEL"][..], &vec!["k"; LONG_ARGS]].concat()).as_call());

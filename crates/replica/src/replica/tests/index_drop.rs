@@ -44,7 +44,7 @@ fn resume(cluster: &mut Cluster, ms: u64) {
 }
 
 #[test]
-fn the_steps_continue_under_a_new_leader_and_later_commands_wait_for_the_last_step() {
+fn dropindex_continues_under_a_new_leader_and_later_commands_wait_for_it() {
     let mut cluster = after_first_step();
     cluster.isolated = Some(NodeId(1));
     resume(&mut cluster, 2000);
@@ -63,7 +63,7 @@ fn an_interrupted_command_reports_an_unknown_outcome_and_can_be_repeated() {
 }
 
 #[test]
-fn the_steps_do_not_continue_on_a_new_index_of_the_same_name() {
+fn an_unfinished_dropindex_does_not_continue_on_a_new_index_of_the_same_name() {
     let mut cluster = after_first_step();
     send(&mut cluster, 0, &["FT.DROPINDEX i", "FT.CREATE i SCHEMA n NUMERIC"]);
     cluster.pass(90);

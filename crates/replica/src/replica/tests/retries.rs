@@ -42,7 +42,7 @@ fn answers(world: &mut ReplicaFixture, session: &SharedSession) -> Vec<Answer> {
 }
 
 #[test]
-fn returned_writes_run_again_in_their_order_whichever_returns_first() {
+fn retried_writes_keep_their_order_even_if_the_later_write_is_rejected_first() {
     let (mut world, session) = leader();
     let [first, second] =
         ["RPUSH l a", "RPUSH l b c"].map(|it| start(&session, CommandKind::Write, it));
@@ -54,7 +54,7 @@ fn returned_writes_run_again_in_their_order_whichever_returns_first() {
 }
 
 #[test]
-fn a_returned_command_fails_only_if_a_later_command_took_effect_or_may_have() {
+fn a_rejected_command_is_retried_unless_a_later_command_may_have_taken_effect() {
     let later_answers = [
         (Ok(Reply::Ok), false),
         (Err(Error::unknown("timed out")), false),

@@ -74,7 +74,7 @@ fn apply(placed: &[BatchReads]) -> (StateMachine, Vec<(ReplyDestination, Answer)
 }
 
 #[test]
-fn each_read_is_answered_at_its_place_among_the_answers_of_its_batch() {
+fn each_read_in_a_write_batch_sees_the_state_at_its_position() {
     let ours = between(&[(0, &["GET k"]), (1, &["GET k"]), (1, &["DBSIZE"]), (2, &["GET k"])]);
     let origin = ReplyDestination::Origin { node: NodeId(2), forward: 7 };
     let theirs = between(&[(0, &["STRLEN k"]), (1, &["GET k", "TTL k"]), (2, &["GET k"])]);
@@ -95,7 +95,7 @@ fn each_read_is_answered_at_its_place_among_the_answers_of_its_batch() {
 }
 
 #[test]
-fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
+fn a_read_from_a_keyspace_view_sees_the_state_at_its_position_in_the_batch() {
     let reads: Vec<(usize, &[&str])> = (0..3)
         .flat_map(|writes| {
             [
@@ -132,7 +132,7 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
 }
 
 #[test]
-fn placed_reads_leave_no_trace() {
+fn reads_in_a_write_batch_change_neither_the_digest_nor_the_counters() {
     let reads: [(usize, &[&str]); 3] =
         [(0, &["GET k"]), (1, &["REVISIONS k"]), (2, &["GET k", "KV.GET k"])];
     let (with, _) = apply(&[(ReplyDestination::Proposer, between(&reads))]);
@@ -149,7 +149,7 @@ fn reads_come_back_from_a_batch_as_they_were() {
 }
 
 #[test]
-fn keys_that_a_write_before_has_left_in_memory_are_known() {
+fn only_unconditional_writes_of_a_batch_mark_their_keys_as_loaded_in_memory() {
     let mut warmed = KeysLoadedByWrites::default();
     let mut parts = part(&["SET a 1"]);
     warmed.catch_up(&parts);

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn early_snapshots_take_little_time_and_none_beside_many_writes() {
+    fn early_snapshots_are_a_minute_apart_and_are_skipped_under_heavy_writes() {
         let begun = snapshots(1600 * MIB, 0, 4 * MIB);
         assert!(begun.len() > 5 && begun.windows(2).all(|two| two[1] - two[0] >= 60), "{begun:?}");
         assert_eq!(snapshots(1600 * MIB, 0, 5 * MIB), []);

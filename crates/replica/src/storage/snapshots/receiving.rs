@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_store_of_a_version_that_rounds_nothing_up_is_taken() {
+    fn the_snapshot_memory_limit_allows_for_rounding_values_up_to_size_classes() {
         let limit: u64 = 4 << 30;
         // A value of 4 KiB plus its header is rounded up to the allocator's next size class.
         assert!(memory_max_at(limit) > limit / 4096 * 5120);
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_shard_of_a_full_machine_is_taken_but_not_a_second_limit() {
+    fn a_nearly_full_node_accepts_a_snapshot_of_one_shard_but_not_of_half_its_limit() {
         let limit: u64 = 8 << 30;
         let shard = (limit + reserve(limit)) / 16;
         assert!((shard..limit / 2).contains(&memory_max_beside(15 * shard, limit, 0)));

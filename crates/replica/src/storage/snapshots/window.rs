@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_goes_back_only_to_the_start_of_a_piece_that_it_still_has() {
+    fn the_resend_buffer_rewinds_only_to_the_start_of_a_piece_that_it_still_holds() {
         let mut window = ResendBuffer::new(ResourceShare::WHOLE);
         for offset in (0..200).step_by(2) {
             window.push(SnapshotPiece { offset, bytes: "ab".into(), total_bytes: u64::MAX });

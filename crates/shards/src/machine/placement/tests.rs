@@ -187,7 +187,7 @@ fn any_cluster_is_repaired_and_balanced_within_its_limits_and_then_stays_stable(
 }
 
 #[test]
-fn the_most_shards_fit_on_six_machines_and_no_split_makes_one_more() {
+fn the_maximum_of_128_shards_fits_on_six_nodes_and_no_split_exceeds_it() {
     use quorate_api::shards::{ShardMap, Slots, Split};
 
     assert_eq!(counts(&after(&cluster(&[""; 6], 128), Cluster::balance)), [64; 6]);

@@ -81,7 +81,7 @@ fn each_route_change_visits_a_queued_request_at_most_twice() {
 }
 
 #[test]
-fn a_pipeline_of_requests_for_both_sides_needs_no_replay() {
+fn a_pipeline_of_dbsize_during_a_planned_split_is_not_replayed() {
     let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     world.plan(&split(&world));
@@ -172,7 +172,7 @@ fn a_large_part_of_a_response_does_not_stall_the_next_part_from_its_shard() {
 }
 
 #[test]
-fn a_rejected_write_does_not_follow_a_later_write_that_an_adoption_has_admitted() {
+fn a_rejected_write_is_not_retried_after_a_later_write_when_a_split_is_abandoned() {
     let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     let whole = world.cluster.map.borrow().clone();

@@ -59,7 +59,7 @@ fn a_request_for_both_sides_of_a_split_holds_later_requests_back() {
 }
 
 #[test]
-fn only_unconditional_writes_to_a_cache_are_divided_and_a_partial_failure_is_unknown() {
+fn only_unconditional_cache_writes_span_shards_and_partial_failure_reports_unknown() {
     let mut world = Fixture::new(1, 2);
     let caches = PrefixSet::new([(Prefix::new(0, "c").unwrap(), ())]).unwrap();
     world.cluster.caches.replace(caches.into());

@@ -167,7 +167,7 @@ fn a_location_found_during_an_outage_is_used_until_a_duplicate_appears() {
 }
 
 #[test]
-fn a_creation_follows_earlier_requests_and_refuses_a_name_of_another_shard() {
+fn ft_create_waits_for_earlier_requests_and_refuses_a_name_used_on_another_shard() {
     let world = &mut eight_shards(1);
     let client = &mut world.open();
     send(client, &[CREATE_A, CREATE_B]);

@@ -60,7 +60,7 @@ fn real_time_across_keys_is_checked() {
 }
 
 #[test]
-fn revisions_against_real_time_are_found() {
+fn revisions_that_contradict_real_time_order_or_repeat_are_found() {
     broken(&["0 1 2 PUT v.0 a -> @20", "1 3 4 PUT v.1 b -> @10"], &["linearizable"]);
     broken(&["0 1 2 READ v.0 -> a@10", "1 3 4 PUT v.0 a -> @10"], &["linearizable"]);
     broken(&["0 1 9 PUT v.0 a -> @10", "1 2 9 PUT v.0 b -> @10"], &["linearizable"]);
@@ -84,7 +84,7 @@ fn different_response_to_a_retried_idempotent_write_is_found() {
 }
 
 #[test]
-fn conditions_that_did_not_hold_are_found() {
+fn conditional_write_that_succeeds_despite_a_false_condition_is_found() {
     let lines =
         ["0 1 9 PUT v.0 a -> @10", "1 2 9 PUT v.0 b -> @20", "2 3 9 PUT v.0 c AT 10 -> @30"];
     broken(&lines, &["linearizable"]);
@@ -124,7 +124,7 @@ fn unknown_write_is_ordered_only_if_its_value_was_read() {
 }
 
 #[test]
-fn refusal_without_a_reason_is_found() {
+fn conditional_write_that_is_refused_despite_a_true_condition_is_found() {
     let lines = ["0 1 2 PUT v.0 a -> @10", "1 3 4 PUT v.0 b AT 10 -> refused"];
     broken(&lines, &["linearizable"]);
     broken(&["1 3 4 PUT v.0 b NEW -> refused"], &["linearizable"]);

@@ -133,7 +133,7 @@ fn a_delivered_token_leaves_a_queue_but_stays_in_a_stream() {
 }
 
 #[test]
-fn an_interrupted_blocking_pop_loses_a_token_only_after_an_incident() {
+fn a_blocking_pop_may_lose_a_token_only_after_a_crash_log_loss_or_an_unread_reply() {
     let (mut case, [a, b]) = Case::new(ContainerKind::Queue);
     case.ask("c1", ContainerOp::Put(a), done(&[]));
     case.ask("c1", ContainerOp::Put(b), done(&[]));

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sector_that_is_lost_lies_in_the_last_synced_write_and_is_not_its_end() {
+    fn a_lost_sector_lies_in_the_last_synced_write_but_is_never_its_final_sector() {
         let mut lost = BTreeSet::new();
         for seed in 0..100 {
             let (mut random, mut inode) = (Random::new(seed, "disk"), Inode::default());

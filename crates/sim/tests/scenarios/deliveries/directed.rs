@@ -57,7 +57,7 @@ fn a_pop_that_commits_after_its_client_has_closed_is_undone() {
 }
 
 #[test]
-fn a_pop_is_undone_before_the_cluster_has_the_format_of_the_return_commands() {
+fn an_undelivered_pop_is_undone_in_an_older_cluster_format_too() {
     let mut sim = Sim::of_three(1, EngineKind::Memory, 0, |_, config| config.formats.highest = 5);
     let leader = sim.leader().unwrap();
     sim.ask_all(1, &[&["RPUSH", "q", "a", "b", "c"], &["ZADD", "z", "1", "m"]]);
@@ -132,7 +132,7 @@ fn a_client_that_has_only_finished_sending_gets_its_element() {
 }
 
 #[test]
-fn a_pop_outlasts_the_writes_of_its_batch_and_is_undone_after_a_longer_outage() {
+fn blpop_is_delivered_after_a_25_second_outage_but_undone_after_60_seconds() {
     for (seconds, is_delivered) in [(25, true), (60, false)] {
         let mut sim = Sim::new(4, 3);
         let leader = sim.leader().unwrap();
@@ -235,7 +235,7 @@ fn a_member_undoes_a_pop_for_a_node_without_a_replica_that_died_before_the_commi
 }
 
 #[test]
-fn a_reply_that_a_partition_interrupts_on_a_link_is_either_delivered_or_returned() {
+fn an_element_popped_on_a_remote_shard_is_delivered_or_requeued_after_a_partition() {
     let mut sim = with_a_far_shard();
     let (mut delivered, mut returned) = (0, 0);
     // The partition begins before, during and after the reply's 50 ms on the link.

@@ -167,7 +167,7 @@ fn a_pipeline_of_megabytes_waits_out_an_outage() {
 }
 
 #[test]
-fn another_host_fails_quickly_beside_a_job_and_the_job_fails_after_30_seconds() {
+fn in_an_outage_a_busy_worker_fails_after_30_seconds_but_other_hosts_fail_fast() {
     let mut sim = Sim::new(1, 3);
     let leader = sim.leader().unwrap();
     let job = start_job(&mut sim, leader);
@@ -183,7 +183,7 @@ fn another_host_fails_quickly_beside_a_job_and_the_job_fails_after_30_seconds() 
 }
 
 #[test]
-fn the_host_of_a_worker_that_has_asked_for_its_next_job_fails_quickly() {
+fn a_worker_that_has_finished_its_job_fails_fast_in_an_outage() {
     let mut sim = Sim::new(2, 3);
     sim.ask(1, &["RPUSH", "q", "job"]);
     let reply = Rc::new(RefCell::new(None));

@@ -107,7 +107,7 @@ fn a_script_that_writes_outside_its_namespace_is_found() {
 }
 
 #[test]
-fn only_unconditional_writes_to_a_spread_cache_are_divided() {
+fn a_sharded_cache_namespace_accepts_cross_slot_writes_only_if_unconditional() {
     let sim = &mut unsharded(4, EngineKind::Memory);
     administer(sim, "NAMESPACE 2 0/c:");
     settle(sim, 3);
@@ -150,7 +150,7 @@ fn evict_late(seed: u64) {
 }
 
 #[test]
-fn a_victim_that_has_left_the_cache_list_is_not_evicted() {
+fn a_key_chosen_for_eviction_is_kept_if_its_prefix_is_no_longer_a_cache() {
     evict_late(1);
 }
 

@@ -52,7 +52,7 @@ fn assert_all_exist(sim: &mut Sim, prefix: &str, count: u64) {
 }
 
 #[test]
-fn a_queue_beside_a_full_cache_sees_no_error_while_the_root_and_then_shards_fork() {
+fn a_queue_next_to_a_full_cache_gets_no_error_during_namespace_splits() {
     for policy in ["allkeys-lru", "volatile-lru"] {
         let sim = &mut with_cache_list(0, policy);
         write_many(sim, "q:", VALUES_MAX / 8);

@@ -146,7 +146,7 @@ fn a_quota_that_cannot_apply_is_refused_with_advice() {
 }
 
 #[test]
-fn a_lease_takes_a_sixteenth_from_the_reserve_of_workers_and_nothing_from_the_limit() {
+fn a_lease_reduces_the_memory_reserve_for_workers_but_not_the_limit_for_producers() {
     for shards in [0, 2] {
         let sim = &mut cluster(shards, LIMIT, "noeviction");
         assert_eq!(accepted(sim, "VKV.LEASE GRANT 9999 ID 7", "", 1), 1);

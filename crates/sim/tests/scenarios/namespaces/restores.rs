@@ -116,7 +116,7 @@ fn recover_with_outdated_parent(seed: u64) {
 }
 
 #[test]
-fn a_recovery_takes_the_prefixes_of_the_child_from_an_outdated_parent() {
+fn recovery_keeps_the_child_shard_although_the_parent_replica_missed_the_split() {
     recover_with_outdated_parent(1);
 }
 

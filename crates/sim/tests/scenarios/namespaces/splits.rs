@@ -38,13 +38,13 @@ fn split_nested(seed: u64, engine: EngineKind) {
 }
 
 #[test]
-fn each_key_follows_its_longest_prefix() {
+fn a_split_assigns_each_key_to_the_namespace_with_the_longest_matching_prefix() {
     split_nested(1, EngineKind::Memory);
     split_nested(2, EngineKind::Disk);
 }
 
 #[test]
-fn an_adoption_returns_the_keys_and_the_split_can_be_repeated() {
+fn the_parent_shard_takes_back_an_aborted_splits_keys_and_can_split_again() {
     let sim = &mut with_two_shards(1);
     split_and_adopt(sim, "NAMESPACE 1 0/a: 3/");
     assert_filled(sim, 2, "after the adoption");
@@ -65,12 +65,12 @@ fn use_old_version(seed: u64) {
 }
 
 #[test]
-fn the_parent_refuses_requests_with_an_old_version() {
+fn the_parent_shard_refuses_requests_from_a_router_that_missed_the_split() {
     use_old_version(1);
 }
 
 #[test]
-fn a_flush_through_a_lagging_router_does_not_miss_the_child() {
+fn flushdb_on_a_node_that_missed_a_split_also_flushes_the_new_shard() {
     let sim = &mut with_two_shards(1);
     let lagging = sim.leader().unwrap() % 3 + 1;
     administer(sim, "NAMESPACE 1 0/a:");
@@ -161,13 +161,13 @@ fn a_pipeline_keeps_its_order_across_slots_while_its_namespace_moves() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_retry_that_overtakes_in_a_namespace_is_found() {
+fn a_router_that_reorders_retried_requests_in_a_namespace_is_found() {
     super::assert_found(PlantedBug::RetryOvertakesInNamespace, 20, push_across_split);
 }
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_parent_that_accepts_an_old_version_is_found() {
+fn a_parent_shard_that_accepts_requests_from_an_outdated_router_is_found() {
     super::assert_found(PlantedBug::OldVersionAccepted, 1, use_old_version);
 }
 
@@ -179,7 +179,7 @@ fn a_scan_that_takes_the_highest_cursor_is_found() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_removal_by_the_shortest_prefix_is_found() {
+fn a_shard_that_deletes_moved_keys_by_the_shortest_matching_prefix_is_found() {
     super::assert_found(PlantedBug::RemovalByShortestPrefix, 1, |seed| {
         split_nested(seed, EngineKind::Memory);
     });

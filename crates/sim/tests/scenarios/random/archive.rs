@@ -273,7 +273,7 @@ fn jump(seed: u64) -> Verdict {
 }
 
 #[test]
-fn revisions_jump_from_the_end_of_the_archive() {
+fn a_restored_cluster_starts_its_revisions_beyond_the_end_of_the_archive() {
     check_seeds("random::archive::revisions", 1, jump);
 }
 
@@ -314,7 +314,7 @@ fn an_idle_cluster_writes_no_files_and_raises_no_alarm_also_with_backups_and_a_l
 }
 
 #[test]
-fn a_follower_stores_the_files_then_the_other_one_and_the_leader_last() {
+fn archive_uploads_fail_over_to_the_other_follower_and_then_to_the_leader() {
     let mut it = Fixture::new(2);
     let (leader, mut uploaders) = (it.sim.leader().unwrap(), Vec::new());
     for _ in 0..3 {

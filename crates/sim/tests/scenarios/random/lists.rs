@@ -353,7 +353,7 @@ fn play(seed: u64) -> Verdict {
 }
 
 #[test]
-fn clients_are_served_in_order_within_the_ceiling_and_what_fits_alone_is_not_refused() {
+fn list_commands_at_the_memory_limit_match_a_model_and_get_no_needless_oom_error() {
     check_seeds("random::lists", 12, play);
 }
 

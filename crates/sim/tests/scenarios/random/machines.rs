@@ -190,7 +190,7 @@ fn play_briefly(seed: u64) -> Result<Fixture, String> {
 }
 
 #[test]
-fn machines_die_and_join_and_the_cluster_keeps_its_voters_and_comes_to_rest() {
+fn the_cluster_keeps_its_voters_and_stabilizes_as_nodes_die_and_join() {
     if std::env::var_os("QUORATE_TEST_ALL").is_some() {
         let for_days =
             |seed| play(seed, 0, Duration::from_mins(5), Duration::from_hours(48))?.rest();
@@ -207,7 +207,7 @@ fn with_shards_machines_die_and_join_and_every_shard_keeps_the_voters_of_the_roo
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_swap_in_two_steps_is_found() {
+fn a_voter_replacement_that_takes_two_membership_changes_is_found() {
     use quorate_consensus::planted::PlantedBug;
 
     assert!(super::finds(PlantedBug::SwapInTwoSteps, 2..4, |seed| play_briefly(seed).map(drop)));

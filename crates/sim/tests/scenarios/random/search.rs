@@ -89,7 +89,7 @@ fn play(seed: u64) -> Verdict {
 }
 
 #[test]
-fn postings_find_the_same_documents_as_a_scan() {
+fn an_indexed_search_finds_the_same_documents_as_a_full_scan() {
     check_seeds("postings_find", 2, play);
 }
 

@@ -140,13 +140,13 @@ fn a_revoked_ca_admits_no_client_even_if_it_is_trusted() {
 }
 
 #[test]
-fn a_list_that_its_ca_has_not_signed_is_refused_by_name() {
+fn a_crl_that_its_ca_did_not_sign_is_refused_with_its_file_name() {
     let said = refusal(requiring("self-signed", Some(&data("namesake.crl"))));
     assert!(said.contains("namesake.crl") && said.contains("not signed by that CA"), "{said}");
 }
 
 #[test]
-fn other_addresses_accept_the_configured_name_or_their_own() {
+fn a_name_set_for_one_address_is_required_there_and_also_accepted_elsewhere() {
     let at = |addr: &str, shown: &str| {
         run(async {
             let (env, network) = (env(), Network::new());

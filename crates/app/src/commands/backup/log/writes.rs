@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn del_and_set_also_find_the_writes_of_json_documents() {
+    fn the_command_filters_del_and_set_also_match_json_del_and_json_set() {
         for (id, name) in [(Id::JsonDel, "del"), (Id::JsonForget, "del"), (Id::JsonSet, "set")] {
             assert!(is_called(command::spec(id), name), "{id:?}");
         }

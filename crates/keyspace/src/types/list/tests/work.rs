@@ -73,7 +73,7 @@ fn at_ten_times_the_size_only_a_search_of_the_whole_list_needs_more_work() {
 }
 
 #[test]
-fn chunks_reduce_the_work_of_searches_and_add_none_to_a_queue() {
+fn chunked_lists_make_searches_cheaper_and_pushes_and_pops_no_more_expensive() {
     let queue = |push: &str, pop: &str| vec![format!("{push} l #;{pop}"); 300].join(";");
     let queues = [
         queue("RPUSH", "LPOP l"),

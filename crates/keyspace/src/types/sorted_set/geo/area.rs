@@ -176,7 +176,7 @@ mod tests {
     use crate::testing::play;
 
     #[test]
-    fn the_bound_excludes_most_points_outside_an_area_and_none_on_its_edge() {
+    fn the_search_prefilter_rejects_most_outside_points_and_no_point_on_the_edge() {
         const SEED: u64 = 1;
         println!("seed {SEED}");
         let mut chance = SplitMix::new(SEED);

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_touch_each_other_and_the_ends_of_the_map_meet() {
+    fn neighbouring_geohash_cells_share_an_edge_and_wrap_around_in_longitude() {
         let cell = GeohashCell::of(&Point { longitude: 2.35, latitude: 48.85 }, 9);
         let [[west, east], [south, north]] = cell.bounds();
         assert!(west <= 2.35 && 2.35 < east && south <= 48.85 && 48.85 < north);

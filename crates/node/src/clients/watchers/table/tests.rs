@@ -142,7 +142,7 @@ fn events_in(notices: &[Notice]) -> impl Iterator<Item = &Arc<Event>> {
 }
 
 #[test]
-fn ten_thousand_watchers_share_one_event_and_one_pass() {
+fn ten_thousand_watchers_share_one_event_allocation_and_one_history_read() {
     let mut fixture = Fixture::new();
     let stream = fixture.open();
     fixture.put("a");
@@ -218,7 +218,7 @@ fn a_watcher_starts_at_the_compacted_revision_but_not_below_it() {
 }
 
 #[test]
-fn progress_waits_for_every_watcher_and_is_never_below_a_start_revision() {
+fn a_progress_notification_waits_until_every_watcher_has_started_and_caught_up() {
     let mut fixture = Fixture::new();
     let stream = fixture.open();
     let quiet = fixture.create(stream, &WatchRequest { progress_notify: true, ..prefix("q") });

@@ -68,7 +68,7 @@ fn apply_step(policy_input: &mut PolicyInput<'_>, step: Step) {
 }
 
 #[test]
-fn with_a_placement_excess_voters_become_spares_and_zones_stay_balanced() {
+fn if_shrinking_is_allowed_excess_voters_become_spares_and_zones_stay_balanced() {
     let policy = MemberPolicy::default();
     let mut now = healthy_cluster(&policy, &["a", "a", "b", "b", "c", "c"], &[]);
     assert_eq!(reason(&now), "");

@@ -73,7 +73,7 @@ fn every_bit_flip_and_truncation_is_detected() {
 }
 
 #[test]
-fn the_etcd_suffix_is_accepted_only_with_its_exact_length() {
+fn etcd_style_padding_and_checksum_are_accepted_only_at_their_exact_length() {
     let mut file = packed(&[b"stream"]);
     let own = file.len();
     file.resize(512, 0);
@@ -187,7 +187,7 @@ fn errors_identify_a_missing_swapped_or_foreign_part() {
 }
 
 #[test]
-fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
+fn a_header_with_namespaces_has_its_own_type_tag_and_preserves_the_shard_map() {
     let map = ShardMap::even(1);
     let plan = map.plan_namespace(&[Prefix::new(3, "p").unwrap()]).unwrap();
     let map = map.after(&Split { number: 7, ..plan }).unwrap();
@@ -208,7 +208,7 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
 }
 
 #[test]
-fn a_header_with_a_census_has_the_documented_encoding() {
+fn a_header_with_key_counts_per_database_has_the_documented_encoding() {
     let database = |physical| quorate_keyspace::snapshot::DatabaseCounts { physical, keys: 7 };
     let census = vec![Vec::from_iter((0..16).map(database))];
     let shards = vec![ShardSummary { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }];

@@ -45,7 +45,7 @@ const TIMESTAMP: NextEntryReasons = NextEntryReasons { timestamp: true, ..IDLE }
 const WRITES_AND_TIMESTAMP: NextEntryReasons = NextEntryReasons { timestamp: true, ..WRITES };
 
 #[test]
-fn any_single_reason_is_enough_for_an_entry() {
+fn writes_retries_housekeeping_or_a_timestamp_request_each_require_a_log_entry() {
     assert!(IDLE.is_empty());
     for demand in [WRITES, RETRIES, HOUSEKEEPING, TIMESTAMP] {
         assert!(!demand.is_empty(), "{demand:?}");
@@ -70,7 +70,7 @@ fn commands_wait_for_disk_space_unless_a_read_needs_a_timestamp() {
 }
 
 #[test]
-fn every_entry_waits_for_a_trial_the_work_budget_and_the_previous_log_write() {
+fn every_entry_waits_for_a_dry_run_the_work_budget_and_the_previous_log_write() {
     for demand in [WRITES, RETRIES, HOUSEKEEPING, TIMESTAMP] {
         let decide = |fact| readiness(demand, &Leader(&[fact]));
         assert_eq!(decide(LeaderCondition::TrialRunning), ProposalReadiness::AwaitTrial);
@@ -102,7 +102,7 @@ fn plan_with(
 const BOTH: &[CommandSelection] = &[CommandSelection::WithWrites, CommandSelection::RetriesOnly];
 
 #[test]
-fn predictable_writes_follow_all_due_retries_without_a_trial() {
+fn predictable_writes_are_proposed_after_blocked_command_retries_without_a_dry_run() {
     for retries in [SelectedRetries::None, SelectedRetries::All] {
         let plan = plan_with(retries, false, BOTH);
         assert!(
@@ -113,7 +113,7 @@ fn predictable_writes_follow_all_due_retries_without_a_trial() {
 }
 
 #[test]
-fn scripts_and_unpredictable_writes_need_a_trial() {
+fn scripts_and_unpredictable_writes_need_a_dry_run() {
     let plan = plan_with(SelectedRetries::None, true, BOTH);
     assert!(matches!(plan, BuildStrategy::Trial(TrialReason::Scripts { known: Some(_) })));
     assert_eq!(plan.scope(), CommandSelection::WithWrites);
@@ -136,7 +136,7 @@ fn a_write_neither_overtakes_nor_delays_a_blocked_client() {
 }
 
 #[test]
-fn unpredictable_or_continued_retries_get_a_trial_without_writes() {
+fn unpredictable_or_continued_blocked_retries_get_a_dry_run_without_queued_writes() {
     for plan in [
         plan_with(SelectedRetries::All, false, &[]),
         plan_with(SelectedRetries::Partial, false, &[CommandSelection::WithWrites]),

@@ -278,7 +278,7 @@ fn a_script_that_is_flushed_is_gone_for_the_rest_of_its_entry() {
 }
 
 #[test]
-fn a_block_with_scripts_is_one_part_and_takes_no_effect_when_a_watched_key_has_changed() {
+fn a_transaction_with_a_script_runs_only_if_its_watched_key_is_unchanged() {
     let mut play = TrialFixture::default();
     assert_eq!(play.say(&["SET", "seen", "1"]), Reply::Ok);
     let calls = || {
@@ -305,7 +305,7 @@ fn a_block_with_scripts_is_one_part_and_takes_no_effect_when_a_watched_key_has_c
 }
 
 #[test]
-fn what_a_script_publishes_waits_for_its_entry_and_is_lost_with_a_script_that_is_ended() {
+fn a_completed_script_publishes_its_messages_and_a_killed_script_does_not() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let publish = "return redis.call('PUBLISH', KEYS[1], ARGV[1])";
@@ -318,7 +318,7 @@ fn what_a_script_publishes_waits_for_its_entry_and_is_lost_with_a_script_that_is
 }
 
 #[test]
-fn a_named_script_takes_effect_once() {
+fn a_script_repeated_with_the_same_idempotency_key_takes_effect_once() {
     let mut play = TrialFixture::default();
     let mut script = Vec::new();
     put(&mut script, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
@@ -333,7 +333,7 @@ fn a_named_script_takes_effect_once() {
 }
 
 #[test]
-fn a_script_that_is_ended_has_changed_nothing_and_others_have() {
+fn a_killed_script_changes_nothing_and_the_script_before_it_takes_effect() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
@@ -346,7 +346,7 @@ fn a_script_that_is_ended_has_changed_nothing_and_others_have() {
 }
 
 #[test]
-fn what_does_not_fit_into_an_entry_is_refused_and_changes_nothing() {
+fn a_script_whose_writes_exceed_an_entry_is_refused_and_changes_nothing() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let large = "local v = string.rep('x', 1000000) \
@@ -361,7 +361,7 @@ fn what_does_not_fit_into_an_entry_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_script_that_writes_thousands_of_keys_says_so_in_its_entry() {
+fn the_entry_of_a_script_that_writes_thousands_of_keys_is_marked_as_slow_to_apply() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let many = "for i = 1, 5000 do redis.call('SET', 'k' .. i, i) end return 'done'";
@@ -372,7 +372,7 @@ fn a_script_that_writes_thousands_of_keys_says_so_in_its_entry() {
 }
 
 #[test]
-fn a_script_that_copies_a_large_collection_leaves_the_loop() {
+fn a_script_that_copies_a_large_collection_is_deferred_to_a_worker_thread() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let fill = "for i = 1, 9000 do redis.call('RPUSH', KEYS[1], i) end return 'done'";
@@ -389,7 +389,7 @@ fn a_script_that_copies_a_large_collection_leaves_the_loop() {
 }
 
 #[test]
-fn sort_finds_its_keys_on_the_leader_alone_and_the_list_is_logged() {
+fn sort_runs_only_on_the_leader_and_its_stored_result_is_logged() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     for words in [
@@ -432,7 +432,7 @@ fn sort_finds_its_keys_on_the_leader_alone_and_the_list_is_logged() {
 }
 
 #[test]
-fn a_block_in_which_anything_is_sorted_is_tried_out_as_a_whole() {
+fn a_transaction_with_sort_sees_its_own_earlier_writes() {
     let mut play = TrialFixture::default();
     let calls = [&["RPUSH", "l", "2", "1"][..], &["SORT", "l"], &["SORT_RO", "l", "DESC"]];
     let calls = calls.into_iter().map(call).collect();
@@ -463,7 +463,7 @@ fn a_large_collection_is_not_sorted_on_the_loop() {
 }
 
 #[test]
-fn a_large_command_behind_a_script_takes_none_of_its_positions() {
+fn a_script_and_a_following_8_mib_set_both_succeed_in_one_batch() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
@@ -472,7 +472,7 @@ fn a_large_command_behind_a_script_takes_none_of_its_positions() {
 }
 
 #[test]
-fn a_trial_that_is_given_up_ends_with_all_of_its_scripts() {
+fn abandoning_a_trial_run_stops_all_of_its_endless_scripts() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["EVAL", "while true do end", "0"]);
@@ -519,7 +519,7 @@ fn a_script_reads_no_large_collection_on_the_loop() {
 }
 
 #[test]
-fn no_script_is_refused_because_others_have_taken_the_space_in_its_entry() {
+fn scripts_whose_replies_together_exceed_an_entry_all_take_effect_once() {
     let mut play = TrialFixture::default();
     let large = "redis.call('INCR', KEYS[1]) return string.rep('x', 20 * 1024 * 1024)";
     let mut parts = Vec::new();
@@ -565,7 +565,7 @@ fn an_undelivered_element_returns_although_the_memory_reserve_is_used_up() {
 }
 
 #[test]
-fn only_a_part_that_does_not_fit_alone_is_refused_and_none_runs_more_than_twice() {
+fn only_a_script_too_large_by_itself_is_refused_and_no_script_runs_more_than_twice() {
     let (replies, runs) = forwarded(4, &[60, 60, 500, 500, 1, 500, 1]);
     assert_eq!(replies, ["OK", "OK", "OOM", "OOM", "OK", "OOM", "OK"]);
     // Three scripts ran twice, because they did not fit after another script in the same entry.
@@ -573,7 +573,7 @@ fn only_a_part_that_does_not_fit_alone_is_refused_and_none_runs_more_than_twice(
 }
 
 #[test]
-fn in_an_older_format_a_batch_stays_whole_and_what_follows_a_refusal_can_be_sent_again() {
+fn in_format_3_the_scripts_after_an_oom_error_in_a_forwarded_batch_get_tryagain() {
     assert_eq!(forwarded(3, &[1, 500, 1]), (["OK", "OOM", "TRYAGAIN"].map(String::from).into(), 2));
 }
 
@@ -617,7 +617,7 @@ fn with_delayed_jobs() -> TrialFixture {
 }
 
 #[test]
-fn a_script_that_exceeds_an_entry_or_its_memory_is_staged_and_applied_at_once() {
+fn the_writes_of_an_oversized_script_are_staged_and_then_applied_atomically() {
     let ample = 64 << 20;
     for (above_bytes, memory, lua_bytes) in
         [(100_000, ample, ample), (ample, 100_000, ample), (ample, ample, 1 << 20)]

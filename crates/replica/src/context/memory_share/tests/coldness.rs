@@ -49,7 +49,7 @@ fn a_busy_cache_takes_memory_from_an_idle_cache_between_two_samples() {
 }
 
 #[test]
-fn locks_beside_a_backlog_survive_a_flood_in_another_shard() {
+fn warm_keys_of_a_large_shard_are_not_evicted_for_cold_keys_in_another_shard() {
     let mut machine = node([(700, 1, WARM), (0, 100, COLD)]);
     for _ in 0..100 {
         machine.shards[1].cached += 50 * MIB;
@@ -74,7 +74,7 @@ fn a_sample_that_missed_the_evictable_data_does_not_stop_eviction() {
 }
 
 #[test]
-fn the_learner_of_a_split_does_not_displace_its_parent_by_looking_warm() {
+fn the_learner_of_a_split_gets_the_same_share_as_its_parent_despite_warmer_keys() {
     let mut machine = node([(50, 850, COLD), (50, 850, WARM)]);
     machine.shards[1].share.part.is_forking = true;
     machine.shards[1].look();
@@ -98,7 +98,7 @@ fn a_shard_without_evictable_keys_waits_only_while_a_neighbour_has_some() {
 }
 
 #[test]
-fn a_leader_also_waits_for_a_cache_that_only_a_follower_has_as_its_neighbour() {
+fn a_leader_waits_for_eviction_by_another_shard_on_the_node_of_a_follower() {
     let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 0);
     leader.tell(super::data(700, false), 0);
     for (part, waits) in [(950, true), (700, false)] {

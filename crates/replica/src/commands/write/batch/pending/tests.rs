@@ -33,7 +33,7 @@ fn send(writes: &mut PendingWrites, number: u64, term: u64) {
 }
 
 #[test]
-fn evidence_reclaims_only_the_batches_that_it_proves_to_be_lost() {
+fn a_loss_proof_reclaims_only_the_forwarded_batches_that_it_covers() {
     let mut writes = PendingWrites::default();
     for (number, term) in [(1, 1), (2, 2), (3, 2), (4, 2), (5, 2)] {
         push(&mut writes, number.to_string().as_bytes());
@@ -62,7 +62,7 @@ fn forwarded(number: u64) -> BatchFromFollower {
 }
 
 #[test]
-fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
+fn the_leader_rejects_a_forwarded_batch_that_is_out_of_order_or_a_duplicate() {
     let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let writes = LeaderQueue::new(&mut own, &mut inbound);
     let epoch = 7 << 32;
@@ -81,7 +81,7 @@ fn place(writes: &mut PendingWrites, side: PipelinedReadOrder, part: &[u8]) {
 }
 
 #[test]
-fn a_read_is_placed_only_where_the_batch_was_never_sent() {
+fn a_read_can_join_only_an_unsent_batch_that_contains_a_write() {
     let mut writes = PendingWrites::default();
     assert!(!writes.accepts_reads(), "an entry is never made for reads");
     push(&mut writes, b"first");
@@ -103,7 +103,7 @@ fn reads_count_like_writes_of_their_size_when_a_batch_is_closed() {
 }
 
 #[test]
-fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
+fn reads_in_a_forwarded_batch_keep_their_order_and_match_only_entries_of_its_term() {
     let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
     place(&mut writes, PipelinedReadOrder::After, b"behind the first");
@@ -122,7 +122,7 @@ fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
 }
 
 #[test]
-fn a_batch_takes_no_more_scripts_than_the_loop_has_time_for() {
+fn a_batch_is_sealed_when_it_reaches_the_script_limit() {
     let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let writes = LeaderQueue::new(&mut own, &mut inbound);
     let [low, high] = (quorate_api::CommandId::Evalsha as u16).to_le_bytes();
@@ -149,7 +149,7 @@ fn smallest(commands: usize, blocks: usize) -> Vec<u8> {
 }
 
 #[test]
-fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
+fn an_entry_stays_below_the_command_limit_however_small_its_commands_are() {
     let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     push(writes.own, &smallest(100_000, 0));
@@ -217,7 +217,7 @@ fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
 }
 
 #[test]
-fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order() {
+fn a_batch_with_many_scripts_is_forwarded_as_smaller_batches_in_order() {
     let mut writes = PendingWrites::default();
     for n in 0..100 {
         push_pair(&mut writes, &["EVAL", "return 1", "0", &n.to_string()], &n.to_string());
@@ -257,7 +257,7 @@ fn of_member(from: u64, number: u64, count: usize) -> BatchFromFollower {
 }
 
 #[test]
-fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
+fn when_entries_end_early_the_batches_of_the_leader_and_followers_take_turns() {
     let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
@@ -279,7 +279,7 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
 }
 
 #[test]
-fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() {
+fn the_remainder_of_a_forwarded_batch_is_not_starved_by_the_leaders_own_scripts() {
     let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     assert!(
@@ -298,7 +298,7 @@ fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() 
 }
 
 #[test]
-fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
+fn proposing_part_of_a_batch_restarts_the_timeout_of_the_remainder() {
     let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
@@ -308,7 +308,7 @@ fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
 }
 
 #[test]
-fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first() {
+fn a_follower_splits_a_batch_and_its_reads_if_a_refusal_overtakes_the_applied_part() {
     let mut writes = PendingWrites::default();
     (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
     let first = 7 << 32;
