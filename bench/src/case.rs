@@ -159,7 +159,7 @@ impl Case {
             && (self.connections, self.pipeline) == (other.connections, other.pipeline)
     }
 
-    /// True for the cases of `--only peers`.
+    /// True if the case compares Quorate with replicated Valkey: `--only peers` and `--only jobs`.
     pub(crate) fn is_beside_peers(&self) -> bool {
         self.contenders.contains(&ServerUnderTest::leader(ServerKind::Valkey3))
     }

@@ -22,9 +22,10 @@ const CLIENTS: usize = 4;
 const ROUNDS: usize = 6;
 /// No new round starts after this time.
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// The maximum and minimum number of acknowledged writes between two power failures.
-const WRITES_MAX: usize = 300;
+/// The minimum number of acknowledged writes between two power failures.
 const WRITES_MIN: usize = 20;
+/// Each round adds a random number of writes below this limit.
+const WRITES_MAX: usize = 300;
 /// Large enough for the log to roll to another segment every few rounds.
 const HEAVY_BYTES: usize = 4 << 20;
 /// A threshold small enough for snapshots to be in progress when the power fails.

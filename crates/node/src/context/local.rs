@@ -21,7 +21,7 @@ pub(crate) struct LocalNode {
     /// Notifies subscribers when the node joins a cluster or its cluster becomes sharded.
     pub(crate) identity_changed: watch::Sender<()>,
     pub(crate) join_status: JoinStatus,
-    /// True until the node has found the permit that it needs to bootstrap a cluster.
+    /// True if the node needs a permit to bootstrap a cluster, and has not found it yet.
     pub(crate) lacks_permit: bool,
     pub(crate) started_at: Mono,
     pub(crate) backup_age: quorate_api::backup::BackupAge,

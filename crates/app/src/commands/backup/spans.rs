@@ -105,8 +105,8 @@ pub(crate) fn is_outdated(backup: &BackupInput) -> Result<bool, Failure> {
     unless_forbidden(archive::goes_on_after(&**destination, &(name.clone(), file.clone())))
 }
 
-/// Returns the latest point reached by any cluster in the location of `backup`, if `backup` was
-/// selected as the newest.
+/// Returns the highest index and time that any cluster has stored in the location of `backup`, so
+/// that the restored cluster reuses no revision. Returns zeros if the user has named the backup.
 pub(super) fn end_beside(backup: &BackupInput) -> Result<RecoveryPoint, Failure> {
     match backup.stored.as_ref().filter(|_| backup.chosen.is_some()) {
         Some((destination, _)) => unless_forbidden(archive::end_of_all(&**destination)),

@@ -43,7 +43,7 @@ fn places(table: &Table, file: &File) -> Option<Vec<(Option<UserKey>, BlockHandl
     let mut places = Vec::new();
     for part in index.iter() {
         let end = index.as_slice().get(part.end_key.0..part.end_key.1);
-        // The tree writes these keys in full. A truncated key would select the wrong partition.
+        // A partition's end key must be uncompressed: a suffix would select the wrong partition.
         let end = end.filter(|_| part.prefix.is_none())?;
         places.push((Some(end.into()), BlockHandle::new(part.offset, part.size)));
     }
