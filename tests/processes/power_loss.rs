@@ -25,7 +25,7 @@ const TIME_MAX: Duration = Duration::from_secs(30);
 /// The minimum number of acknowledged writes between two power failures.
 const WRITES_MIN: usize = 20;
 /// Each round adds a random number of writes below this limit.
-const WRITES_MAX: usize = 300;
+const EXTRA_WRITES_MAX: usize = 300;
 /// Large enough for the log to roll to another segment every few rounds.
 const HEAVY_BYTES: usize = 4 << 20;
 /// A threshold small enough for snapshots to be in progress when the power fails.
@@ -66,7 +66,7 @@ impl Fixture {
     }
 
     fn go_on_until_a_random_moment(&mut self, load: &Load) {
-        load.go_on(WRITES_MIN + self.random.below(WRITES_MAX));
+        load.go_on(WRITES_MIN + self.random.below(EXTRA_WRITES_MAX));
     }
 
     /// Stops the disks before killing the processes, so that nothing a node writes in between is

@@ -19,7 +19,7 @@ mod watch_rights;
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT, MissingPermission};
 pub use key_names::ReadableKeys;
-pub use login::{AcceptedLogin, Authenticator, LOGIN_WAIT_MAX, catch_up_for_login};
+pub use login::{Authenticator, LOGIN_WAIT_MAX, ValidCredential, catch_up_for_login};
 pub use proof::{Caller, Credentials, LogoutReason};
 pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};
 pub use selector::RuleError;

@@ -10,7 +10,7 @@
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
-use crate::acl::{AcceptedLogin, Authenticator, Caller, Users, digest};
+use crate::acl::{Authenticator, Caller, Users, ValidCredential, digest};
 
 const MAC_BYTES: usize = 32;
 
@@ -18,7 +18,7 @@ const MAC_BYTES: usize = 32;
 #[derive(Debug)]
 pub struct Token<'a> {
     /// The login that the token proves.
-    pub login: AcceptedLogin<'a>,
+    pub login: ValidCredential<'a>,
     /// The expiry time, in Unix milliseconds.
     pub end_ms: u64,
 }
@@ -58,7 +58,7 @@ impl<'a> Token<'a> {
     }
 
     fn mac(&self, key: &[u8]) -> Hmac<Sha256> {
-        let AcceptedLogin { digest, caller } = &self.login;
+        let ValidCredential { digest, caller } = &self.login;
         // Include the user's creation revision, so that a recreated user rejects old tokens.
         let born = if let Caller::Known(known, _) = caller { known.born } else { 0 };
         let (end, digest) = (self.end_ms.to_be_bytes(), digest.unwrap_or_default().as_bytes());

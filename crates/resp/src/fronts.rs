@@ -25,7 +25,7 @@ use quorate_env::Env;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::sharing::MainThreadSnapshot;
-use crate::connection::moving::MigratingConnection;
+use crate::connection::moving::DetachedConnection;
 use crate::connection::{Connection, ExitReason};
 use crate::options::Options;
 use crate::server::{CrossThreadState, PerThreadServer, ThreadRole};
@@ -44,7 +44,7 @@ pub trait ConnectionThreadApi {
 
 /// A connection that the main thread hands to a connection thread, and the channel on which that
 /// thread sends the connection back.
-type ConnectionHandoff = (Box<MigratingConnection>, oneshot::Sender<Box<MigratingConnection>>);
+type ConnectionHandoff = (Box<DetachedConnection>, oneshot::Sender<Box<DetachedConnection>>);
 
 /// The main thread's handle to a connection thread.
 pub(crate) struct ThreadHandle {
@@ -109,8 +109,8 @@ impl PerThreadServer {
     /// connection returns. Returns `None` if the connection has closed on the connection thread.
     pub(crate) async fn serve_on_front(
         &self,
-        connection: Box<MigratingConnection>,
-    ) -> Option<Box<MigratingConnection>> {
+        connection: Box<DetachedConnection>,
+    ) -> Option<Box<DetachedConnection>> {
         let front = self.fronts.borrow().iter().min_by_key(|it| it.connections.get()).cloned();
         let Some(front) = front else { return Some(connection) };
         let (sender, returned) = oneshot::channel();

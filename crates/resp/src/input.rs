@@ -24,7 +24,7 @@ pub(crate) struct InputBuffer {
 }
 
 /// The [`InputBuffer`] of a connection that is moving to another thread.
-pub(crate) struct MigratingInput {
+pub(crate) struct DetachedInput {
     bytes: Vec<u8>,
     start: usize,
 }
@@ -34,12 +34,12 @@ impl InputBuffer {
         Self { server, bytes: Vec::new(), start: 0 }
     }
 
-    pub(crate) fn detach(self) -> MigratingInput {
-        MigratingInput { bytes: self.bytes, start: self.start }
+    pub(crate) fn detach(self) -> DetachedInput {
+        DetachedInput { bytes: self.bytes, start: self.start }
     }
 
-    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: MigratingInput) -> Self {
-        let MigratingInput { bytes, start } = detached;
+    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: DetachedInput) -> Self {
+        let DetachedInput { bytes, start } = detached;
         Self { server, bytes, start }
     }
 

@@ -104,7 +104,7 @@ pub(crate) struct OutputBuffer {
 }
 
 /// The [`OutputBuffer`] of a connection that is moving to another thread.
-pub(crate) struct MigratingOutput {
+pub(crate) struct DetachedOutput {
     full: VecDeque<OutputChunk>,
     last: Vec<u8>,
     sent: usize,
@@ -123,13 +123,13 @@ impl OutputBuffer {
         }
     }
 
-    pub(crate) fn detach(mut self) -> MigratingOutput {
+    pub(crate) fn detach(mut self) -> DetachedOutput {
         let full = std::mem::take(&mut self.full);
-        MigratingOutput { full, last: std::mem::take(&mut self.last), sent: self.sent }
+        DetachedOutput { full, last: std::mem::take(&mut self.last), sent: self.sent }
     }
 
-    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: MigratingOutput) -> Self {
-        let MigratingOutput { full, last, sent } = detached;
+    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: DetachedOutput) -> Self {
+        let DetachedOutput { full, last, sent } = detached;
         let full_bytes = full.iter().map(OutputChunk::len).sum();
         let full_capacity = full.iter().map(OutputChunk::capacity).sum();
         let markers = full.iter().filter(|piece| matches!(piece, OutputChunk::Popped(_))).count();

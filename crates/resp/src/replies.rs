@@ -23,7 +23,7 @@ use crate::calls::CommandStatsIndex;
 use crate::commands::acl::set_user::PendingSetUser;
 use crate::encode::{self, Protocol};
 use crate::large::{ChunkedEncoder, MapEncoding};
-use crate::output::{MigratingOutput, OutputBuffer};
+use crate::output::{DetachedOutput, OutputBuffer};
 use crate::server::PerThreadServer;
 use crate::subscriptions::Subscriptions;
 use crate::transaction::ExecReplyMerger;
@@ -169,13 +169,13 @@ impl ReplyQueue {
     }
 
     /// Returns the unsent output, for a move to another thread.
-    pub(crate) fn detach(self) -> (MigratingOutput, BufferAccounting) {
+    pub(crate) fn detach(self) -> (DetachedOutput, BufferAccounting) {
         assert!(self.all_answered(), "a connection moves only between requests");
         (self.output.detach(), self.buffers)
     }
 
     /// Takes over the unsent output from the connection's previous thread.
-    pub(crate) fn attach(&mut self, (output, buffers): (MigratingOutput, BufferAccounting)) {
+    pub(crate) fn attach(&mut self, (output, buffers): (DetachedOutput, BufferAccounting)) {
         self.buffers = buffers;
         self.output = OutputBuffer::attach(Rc::clone(&self.server), output);
         self.weigh();

@@ -33,7 +33,7 @@ pub struct Authenticator {
 
 /// One credential that is accepted for a user name, and the identity that the credential grants.
 #[derive(Debug)]
-pub struct AcceptedLogin<'a> {
+pub struct ValidCredential<'a> {
     /// The hash of the accepted password, or `None` if any password is accepted.
     pub digest: Option<&'a str>,
     /// The identity of a client that logs in with this credential.
@@ -54,7 +54,7 @@ fn is_same(one: &str, other: &str) -> bool {
     pairs.fold(one.len() ^ other.len(), |all, (a, b)| black_box(all | usize::from(a ^ b))) == 0
 }
 
-impl AcceptedLogin<'_> {
+impl ValidCredential<'_> {
     fn has_digest(&self, given: &str) -> bool {
         self.digest.is_some_and(|digest| is_same(digest, given))
     }
@@ -101,8 +101,8 @@ impl Authenticator {
 
     /// Returns all credentials accepted for the user `name`. A login uses the first one that
     /// matches the client's password.
-    pub fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<AcceptedLogin<'a>> {
-        let own = |rights| AcceptedLogin {
+    pub fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<ValidCredential<'a>> {
+        let own = |rights| ValidCredential {
             digest: self.password.as_deref(),
             caller: Caller::Free(rights),
         };
@@ -112,12 +112,12 @@ impl Authenticator {
         let is_unlocked = self.is_unlocked && name == DEFAULT_USER;
         let mut ways = Vec::from_iter(is_unlocked.then(|| own(AclVersion::TRUSTED)));
         if Credentials::Nothing.holds_for(&known.user) {
-            ways.push(AcceptedLogin {
+            ways.push(ValidCredential {
                 digest: None,
                 caller: Caller::of(known, Credentials::Nothing),
             });
         } else if known.user.is_on() {
-            ways.extend(known.user.digests().iter().map(|digest| AcceptedLogin {
+            ways.extend(known.user.digests().iter().map(|digest| ValidCredential {
                 digest: Some(digest),
                 caller: Caller::of(known, Credentials::Password(digest.clone())),
             }));

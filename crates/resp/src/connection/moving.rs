@@ -12,8 +12,8 @@ use crate::buffers::BufferAccounting;
 use crate::commands::sync::state::SyncOptions;
 use crate::decode::Decoder;
 use crate::fronts::placement::MigrationPolicy;
-use crate::input::{InputBuffer, MigratingInput};
-use crate::output::MigratingOutput;
+use crate::input::{DetachedInput, InputBuffer};
+use crate::output::DetachedOutput;
 use crate::registry::ClientInfo;
 use crate::server::PerThreadServer;
 use crate::session::Session;
@@ -21,15 +21,15 @@ use crate::transaction::QueuedTransaction;
 use crate::watches::WatchedKeys;
 
 /// A connection that is moving between two threads. The node has responded to all its commands.
-pub(crate) struct MigratingConnection {
+pub(crate) struct DetachedConnection {
     /// The connection's entry in the client registry, which also carries the selected database, the
     /// protocol version and the read consistency.
     pub(crate) profile: Arc<ClientInfo>,
     stream: Box<dyn Stream>,
-    input: MigratingInput,
+    input: DetachedInput,
     /// The unsent replies and the connection's memory accounting. The replies move too: waiting for
     /// the client to read them could deadlock, because some clients send a whole pipeline first.
-    output: (MigratingOutput, BufferAccounting),
+    output: (DetachedOutput, BufferAccounting),
     decoder: Decoder,
     spans: Vec<Span>,
     is_at_end: bool,
@@ -43,10 +43,10 @@ pub(crate) struct MigratingConnection {
 
 impl Connection {
     /// Returns the connection's state, and its session with the node, which cannot change threads.
-    pub(crate) fn detach(self) -> (Box<MigratingConnection>, Box<dyn quorate_api::Session>) {
+    pub(crate) fn detach(self) -> (Box<DetachedConnection>, Box<dyn quorate_api::Session>) {
         let Self { stream, session, input, decoder, spans, is_at_end, .. } = self;
         assert_eq!(session.node.outstanding(), 0, "a connection moves only between requests");
-        let detached = MigratingConnection {
+        let detached = DetachedConnection {
             profile: session.profile,
             stream,
             input: input.detach(),
@@ -68,7 +68,7 @@ impl Connection {
     /// again, and notices a CLIENT KILL that ran during the move.
     pub(crate) fn attach(
         server: Rc<PerThreadServer>,
-        mut detached: MigratingConnection,
+        mut detached: DetachedConnection,
         node: Box<dyn quorate_api::Session>,
     ) -> Self {
         if let Err(error) = detached.stream.move_to_this_thread() {
