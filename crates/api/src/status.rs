@@ -185,6 +185,8 @@ pub struct Status {
     /// True if this node has been unable to reach a leader for longer than a normal failover.
     /// Clients should use other nodes.
     pub is_cut_off: bool,
+    /// True if this node is cut off, and cannot rely on other members to relay pub/sub messages.
+    pub is_isolated: bool,
     /// Highest committed index.
     pub commit: u64,
     /// Highest applied index.

@@ -18,6 +18,8 @@ pub struct Topology {
     /// True if this node has lost contact with the leader, so that the topology may be long out of
     /// date. See [`Status::is_cut_off`].
     pub is_cut_off: bool,
+    /// See [`Status::is_isolated`].
+    pub is_isolated: bool,
     /// The cluster's only Raft group, or the root group in a sharded cluster. Empty unless the
     /// group's last known leader has a client address.
     pub groups: Vec<Group>,
@@ -143,7 +145,8 @@ impl Topology {
             followers: followers.into_iter().map(|member| Member::of(status, member)).collect(),
         });
         let masters = group.as_ref().map(|group| Master::all(status, group)).unwrap_or_default();
-        Self { is_cut_off: status.is_cut_off, groups: group.into_iter().collect(), masters }
+        let Status { is_cut_off, is_isolated, .. } = *status;
+        Self { is_cut_off, is_isolated, groups: group.into_iter().collect(), masters }
     }
 
     /// Makes the root group's leader the master of all slots, and the other nodes its replicas.

@@ -1,13 +1,13 @@
 //! Makes clients fail over to a node that can serve them (`docs/design/clients.md`).
 //!
 //! Sentinel and Cluster clients look for another node when a connection breaks, but not after an
-//! error reply. A node that is partitioned from the majority therefore sends its outstanding
+//! error reply. A node that cannot reach a leader therefore sends its outstanding
 //! replies, and then closes the connection.
 
 mod events;
 
 use bytes::Bytes;
-use quorate_api::{Args, CommandId as Id, Consistency, Spec};
+use quorate_api::{Args, CommandId as Id, Consistency, Spec, Topology};
 
 use crate::registry::{ClientInfo, UnblockMode};
 use crate::server::PerThreadServer;
@@ -27,17 +27,40 @@ const DIRECTIONS: [&str; 9] = [
     "SLOTS",
 ];
 
+/// The effect of a network partition on this node, in order of severity.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Partition {
+    /// The node has a leader, or its group has no other node to fail over to.
+    #[default]
+    None,
+    /// Commands fail, but the reachable members relay published messages.
+    CutOff,
+    /// Published messages may not arrive either.
+    Isolated,
+}
+
+impl Partition {
+    fn of(topology: &Topology) -> Self {
+        match topology.own_group() {
+            Some(group) if !group.followers.is_empty() && topology.is_cut_off => {
+                if topology.is_isolated { Self::Isolated } else { Self::CutOff }
+            }
+            _ => Self::None,
+        }
+    }
+}
+
 impl PerThreadServer {
     /// Publishes Sentinel events for changes in this node's Raft group, or disconnects clients if
     /// the node is partitioned. Call this after each change, and repeatedly during a partition.
     pub fn topology_changed(&self) {
         let topology = self.api().topology();
-        // If the group has no other node to fail over to, clients keep their connections.
-        let has_others = topology.own_group().is_some_and(|group| !group.followers.is_empty());
-        self.lets_go.set(topology.is_cut_off && has_others);
+        let partition = Partition::of(&topology);
+        self.partition.set(partition);
         self.publish_controls();
-        if self.lets_go.get() {
-            self.shared.registry.all().iter().for_each(|profile| let_go_if_unaware(profile));
+        if partition != Partition::None {
+            let clients = self.shared.registry.all();
+            clients.iter().for_each(|profile| disconnect_if_unaware(profile, partition));
         }
         if topology.is_cut_off {
             return;
@@ -53,13 +76,13 @@ impl PerThreadServer {
         }
     }
 
-    /// If the node is partitioned, closes the connection so that the client fails over, unless the
-    /// client accepts stale reads.
+    /// If the node's partition is at least as severe as `partition`, closes the connection so that
+    /// the client fails over, unless the client accepts stale reads.
     ///
     /// Pending replies are sent first, so that a client with no other address still learns the
-    /// cause. Called when a command has failed, or when a published message reaches only this node.
-    pub(crate) fn let_go_if_cut_off(&self, profile: &ClientInfo) {
-        if self.lets_go.get() && !has_chosen_stale_reads(profile) {
+    /// cause. Called when a command has failed, and when the client has published a message.
+    pub(crate) fn disconnect_at(&self, partition: Partition, profile: &ClientInfo) {
+        if self.partition.get() >= partition && !has_chosen_stale_reads(profile) {
             profile.dismiss();
         }
     }
@@ -70,9 +93,9 @@ fn has_chosen_stale_reads(profile: &ClientInfo) -> bool {
     matches!(profile.consistency.get(), Some(Consistency::Stale { .. }))
 }
 
-/// Closes a blocked, subscribed or publishing connection of a partitioned node. Such a client would
-/// never receive an error that reveals the partition.
-fn let_go_if_unaware(profile: &ClientInfo) {
+/// Closes a blocked, subscribed or publishing connection that `partition` affects. Such a client
+/// would never receive an error that reveals the partition.
+fn disconnect_if_unaware(profile: &ClientInfo, partition: Partition) {
     if has_chosen_stale_reads(profile) {
         return;
     }
@@ -80,10 +103,11 @@ fn let_go_if_unaware(profile: &ClientInfo) {
     let has_published = profile.queued.get().is_none()
         && profile.command.get().is_some_and(publishes)
         && !profile.published_for_worker.get();
+    let uses_pubsub = has_published || !profile.subscriptions.get().is_zero();
     if profile.in_wait.get() {
         profile.unblocked.set(profile.unblocked.get().or(Some(UnblockMode::Close)));
         profile.wake();
-    } else if !profile.subscriptions.get().is_zero() || has_published {
+    } else if uses_pubsub && partition == Partition::Isolated {
         profile.dismiss();
     }
 }

@@ -24,6 +24,7 @@ use crate::commands::save::Saver;
 use crate::denials::AclLog;
 use crate::diagnostics::Diagnostics;
 use crate::diagnostics::hot_keys::HotKeySampler;
+use crate::failover::Partition;
 use crate::fronts::sharing::MainThreadSnapshot;
 use crate::fronts::{ConnectionThreadApi, ThreadHandle};
 use crate::options::{CertificateProvider, ConfigParameter, Options, RaiseFileLimitFn};
@@ -106,9 +107,8 @@ pub struct PerThreadServer {
     pub(crate) is_cluster_mode: bool,
     /// The Raft group's topology as of the last published Sentinel events.
     pub(crate) announced: RefCell<Option<Group>>,
-    /// Whether clients are disconnected because the node is partitioned and its group has other
-    /// nodes. Updated by [`PerThreadServer::topology_changed`].
-    pub(crate) lets_go: Cell<bool>,
+    /// Decides which clients must fail over. Updated by [`PerThreadServer::topology_changed`].
+    pub(crate) partition: Cell<Partition>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<CertificateProvider>,
     /// 40 random hexadecimal digits, new after each start.
@@ -198,7 +198,7 @@ impl PerThreadServer {
             master_name: options.master_name,
             is_cluster_mode: options.is_cluster_mode,
             announced: RefCell::default(),
-            lets_go: Cell::new(false),
+            partition: Cell::default(),
             facts: options.facts,
             certificates: options.certificates,
             audit: options.audit,

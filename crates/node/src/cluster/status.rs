@@ -35,6 +35,7 @@ pub(crate) fn status(
         last_leader: health.isolation.last_leader().map_or(0, |leader| leader.0),
         leader_changes: health.isolation.leader_changes,
         is_cut_off: health.isolation.is_cut_off(),
+        is_isolated: health.isolation.is_isolated(),
         is_always_primary: presentation.is_always_primary,
         has_direct_routing: presentation.has_direct_routing,
         ..replica.status()

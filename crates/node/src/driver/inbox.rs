@@ -133,10 +133,11 @@ impl Driver {
         }
     }
 
-    /// Tells pub/sub whether all members can number their messages.
-    pub(super) fn check_feed_format(&self) {
+    /// Tells pub/sub whether all members can number their messages. Returns true if one cannot.
+    pub(super) fn check_feed_format(&self) -> bool {
         let is_lacking = self.membership.formats.any_lacks(&self.local, &self.replica, FEED_FORMAT);
         self.channels.set_has_old_members(is_lacking);
+        is_lacking
     }
 
     /// Handles a new connection to `node`, and resends information that the peer may have missed,

@@ -114,12 +114,13 @@ impl Driver {
         }
         self.health.split_brain.update_replica(&self.local, &mut self.replica);
         self.health.gossip_interval.on_tick(&self.local, &self.replica);
+        let has_old_members = self.check_feed_format();
         self.health.isolation.on_tick(
             &self.replica,
             self.local.config.pace,
             &self.health.gossip_interval,
+            has_old_members,
         );
-        self.check_feed_format();
         self.channels.on_tick(&self.local, &self.replica);
         if self.local.is_shard() {
             let is_behind =

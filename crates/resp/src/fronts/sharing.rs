@@ -9,6 +9,7 @@ use std::sync::Arc;
 use quorate_api::acl::Users;
 
 use crate::commands::pause::state::ClientPause;
+use crate::failover::Partition;
 use crate::server::{PerThreadServer, ThreadRole};
 
 /// The main thread's state that also governs the connections on connection threads.
@@ -18,7 +19,7 @@ pub(crate) struct MainThreadSnapshot {
     users_version: u64,
     pause: Option<ClientPause>,
     is_draining: bool,
-    lets_go: bool,
+    partition: Partition,
     /// The number of times that CONFIG RESETSTAT has run.
     resets: u64,
 }
@@ -34,7 +35,7 @@ impl PerThreadServer {
                 users_version: self.users_version.get(),
                 pause: self.pause.get(),
                 is_draining: self.draining.get(),
-                lets_go: self.lets_go.get(),
+                partition: self.partition.get(),
                 resets: main_snapshot.resets,
             };
         });
@@ -55,7 +56,7 @@ impl PerThreadServer {
         self.users_version.set(new.users_version);
         self.pause.set(new.pause);
         self.draining.set(new.is_draining);
-        self.lets_go.set(new.lets_go);
+        self.partition.set(new.partition);
         if new.resets != current.resets {
             self.counters.clear();
         }

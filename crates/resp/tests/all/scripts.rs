@@ -98,11 +98,13 @@ impl ScriptRunner {
             "release" => self.world.release(rest.parse().unwrap_or(usize::MAX)),
             "advance" => self.world.advance_ms(rest.parse().unwrap()),
             // Change the cluster topology that the fake node reports.
-            "follower" | "down" | "behind" | "learners" | "cut-off" | "shard-leaders" => {
+            "follower" | "down" | "behind" | "learners" | "cut-off" | "isolated"
+            | "shard-leaders" => {
                 let fake = &self.world.fake;
                 self.world.server.topology_changed();
                 match word {
                     "follower" => fake.is_follower.set(true),
+                    "isolated" => fake.is_isolated.set(true),
                     "down" => fake.down.set(rest.parse().unwrap()),
                     "behind" => fake.behind.set(rest.parse().unwrap()),
                     "learners" => fake.learners.set(rest.parse().unwrap()),

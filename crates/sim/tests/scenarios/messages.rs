@@ -67,6 +67,45 @@ fn messages_take_a_detour_while_one_link_is_broken() {
 }
 
 #[test]
+fn a_broken_link_to_the_leader_costs_no_message_and_no_connection() {
+    for seed in 1..=4 {
+        let (mut sim, nodes @ [leader, follower, _]) = cluster(seed);
+        assert_eq!(sim.ask(leader, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).0, ok());
+        let subscribers = nodes.map(|number| Client::of(&mut sim, number, NEWS));
+        let events = Client::of(&mut sim, follower, &[&["SUBSCRIBE", "__keyevent@0__:set"]]);
+        let publisher = Client::of(&mut sim, follower, &[&["PUBLISH", "other", "text"]]);
+        let mut sent = Vec::new();
+        sim.world.wire().cut(sim.host(leader), sim.host(follower));
+        if seed % 2 == 0 {
+            sim.world.wire().cut(sim.host(follower), sim.host(leader));
+        }
+        assert_eq!(sim.ask(leader, &["SET", "key", "value"]).0, ok());
+        for sender in nodes {
+            publish(&mut sim, sender, 8, &mut sent);
+            sim.run_for(3 * SECOND);
+        }
+        assert!(sim.status(follower).is_cut_off);
+        subscribers.iter().for_each(|subscriber| assert_has_all(subscriber, &sent));
+        sim.world.wire().heal_all();
+        publish(&mut sim, follower, 5, &mut sent);
+        subscribers.iter().for_each(|subscriber| assert_has_all(subscriber, &sent));
+        assert_has_all(&events, &["key".to_owned()]);
+        assert!(!publisher.is_closed.get());
+    }
+}
+
+#[test]
+fn a_node_disconnects_its_subscribers_after_a_minute_without_the_leader() {
+    let (mut sim, [leader, follower, _]) = cluster(1);
+    let subscriber = Client::of(&mut sim, follower, NEWS);
+    sim.cut_both_ways(leader, follower);
+    sim.run_for(59 * SECOND);
+    assert!(!subscriber.is_closed.get());
+    sim.run_for(5 * SECOND);
+    assert!(subscriber.is_closed.get());
+}
+
+#[test]
 fn a_graceful_restart_of_the_publishing_node_disconnects_no_other_subscriber() {
     let (mut sim, [_, sender, receiver]) = cluster(1);
     let (subscriber, mut sent) = (Client::of(&mut sim, receiver, NEWS), Vec::new());

@@ -1,6 +1,8 @@
 //! Detects when this node is cut off from the majority, and notifies the protocol front-ends when
 //! the cluster topology may have changed.
 
+use std::time::Duration;
+
 use quorate_consensus::{NodeId, Pace};
 use quorate_replica::Replica;
 use tokio::sync::watch;
@@ -12,10 +14,14 @@ use crate::cluster::health::catching_up::LagTracker;
 /// timeouts. The interval is long because each notification disconnects subscribers that have
 /// reconnected.
 const REPEAT_TIMEOUTS: u32 = 16;
+/// How long a node that is cut off keeps its pub/sub clients. The time is limited because such a
+/// node learns of no new members and no revoked permissions, and delays keyspace notifications.
+const RELAY_TIME_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct PartitionDetector {
     is_cut_off: bool,
+    is_isolated: bool,
     last_leader: Option<NodeId>,
     /// How many times this node has seen a new leader, or regained a leader after being cut off.
     pub(crate) leader_changes: u64,
@@ -29,9 +35,21 @@ fn can_serve_clients(replica: &Replica) -> bool {
     !replica.is_closed_to_clients() && replica.is_connected_to_leader()
 }
 
+/// True if the replica and the voters that it reaches form a majority.
+fn reaches_majority(replica: &Replica) -> bool {
+    let voters = &replica.configuration().voters;
+    let is_reachable = |node: &&NodeId| **node == replica.node() || replica.has_bulk_link(**node);
+    voters.iter().filter(is_reachable).count() > voters.len() / 2
+}
+
 impl PartitionDetector {
     pub(crate) fn is_cut_off(&self) -> bool {
         self.is_cut_off
+    }
+
+    /// True if the node is cut off, and cannot rely on other members to relay pub/sub messages.
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.is_isolated
     }
 
     /// The current leader, or the previous leader while none is known.
@@ -55,6 +73,7 @@ impl PartitionDetector {
         if !can_serve_clients(replica) {
             return;
         }
+        self.is_isolated = false;
         let was_cut_off = std::mem::take(&mut self.is_cut_off);
         if was_cut_off {
             tracing::info!("this node has a leader again, and keeps its Redis clients");
@@ -72,6 +91,7 @@ impl PartitionDetector {
         replica: &Replica,
         pace: Pace,
         gossip_interval: &GossipInterval,
+        has_old_members: bool,
     ) {
         self.observe(replica);
         if self.is_cut_off {
@@ -83,9 +103,14 @@ impl PartitionDetector {
             self.changes.send_replace(());
         }
         let interval = pace.election_ticks.saturating_mul(REPEAT_TIMEOUTS);
-        if !replica.cut_off_ticks().is_some_and(|elapsed| elapsed.is_multiple_of(interval)) {
+        let Some(elapsed) = replica.cut_off_ticks() else { return };
+        let is_isolated =
+            has_old_members || pace.tick * elapsed >= RELAY_TIME_MAX || !reaches_majority(replica);
+        let has_changed = self.is_cut_off && self.is_isolated != is_isolated;
+        if !has_changed && !elapsed.is_multiple_of(interval) {
             return;
         }
+        self.is_isolated = is_isolated;
         // Don't warn if the node has never had a leader, because its startup delay is reported
         // separately.
         if !std::mem::replace(&mut self.is_cut_off, true) && self.last_leader.is_some() {

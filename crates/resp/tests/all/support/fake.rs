@@ -38,6 +38,7 @@ pub struct FakeNode {
     pub is_follower: Cell<bool>,
     pub is_always_primary: Cell<bool>,
     pub is_cut_off: Cell<bool>,
+    pub is_isolated: Cell<bool>,
     /// The ID of the member that is reported as unreachable, or 0 for none.
     pub down: Cell<u64>,
     /// The ID of the member that is reported as catching up, or 0 for none.
@@ -490,6 +491,7 @@ impl FakeApi {
             leader: if is_follower { 2 } else { 1 },
             last_leader: if is_follower { 2 } else { 1 },
             is_cut_off: self.0.is_cut_off.get(),
+            is_isolated: self.0.is_isolated.get(),
             term: 3,
             commit: 42,
             applied: 42,
