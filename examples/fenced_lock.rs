@@ -73,6 +73,6 @@ fn main() -> Outcome {
 }
 
 #[test]
-fn a_late_holder_is_fenced_off() {
+fn a_write_by_a_former_lock_holder_is_fenced_off() {
     main().expect("the example succeeds");
 }

@@ -140,7 +140,7 @@ mod tests {
     use crate::case::Case;
 
     #[test]
-    fn a_planned_server_without_results_misses_its_target_and_others_are_not_judged() {
+    fn a_benchmark_case_without_results_fails_only_if_it_has_a_performance_target() {
         let contenders =
             vec![ServerUnderTest { kind: ServerKind::Quorate3, ask: TargetNode::Leader }];
         // The GET target applies only to lease reads.

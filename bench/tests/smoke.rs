@@ -43,7 +43,7 @@ fn is_there(program: &str) -> bool {
 }
 
 #[test]
-fn tiny_run_measures_every_contender() {
+fn a_quick_benchmark_run_measures_quorate_and_each_installed_competitor() {
     // If another server is not installed, its cases are left out.
     let redis = is_there("redis-server") && is_there("redis-benchmark");
     let only = match (redis, is_there("etcd")) {
@@ -191,7 +191,7 @@ fn versioned_keys_are_measured_beside_etcd() {
 }
 
 #[test]
-fn both_engines_are_measured_under_a_steady_mix() {
+fn the_life_benchmark_prints_the_requested_rows_and_a_median() {
     let quorate = quorate().display().to_string();
     let output = bench(&["life", "--seconds", "1", "--rows", "2", "--quorate", &quorate]);
     let said = String::from_utf8_lossy(&output.stdout);
@@ -215,7 +215,7 @@ fn nodes_are_measured_with_and_without_an_io_thread_and_an_archive() {
 }
 
 #[test]
-fn the_threads_of_shards_are_found_and_measured() {
+fn the_shards_benchmark_reports_nonzero_measurements_for_eight_shards() {
     if !is_there("redis-benchmark") {
         eprintln!("skipped: there is no redis-benchmark");
         return;

@@ -29,7 +29,7 @@ fn three(dir: &Path) -> [Node; 3] {
 }
 
 #[test]
-fn nodes_join_and_status_shows_them_from_everywhere() {
+fn status_on_every_node_lists_all_nodes_that_have_joined() {
     let dir = TestDir::new();
     let nodes = three(dir.path());
     for node in &nodes {

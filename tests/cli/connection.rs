@@ -70,7 +70,7 @@ impl SavedLogin {
 }
 
 #[test]
-fn a_saved_connection_has_mode_600_and_write_commands_print_its_address() {
+fn a_saved_connection_file_has_mode_600_and_cli_writes_print_the_saved_address() {
     let operator = SavedLogin::new();
     let addr = &operator.node.addr;
     assert_eq!(fs::metadata(operator.file()).unwrap().permissions().mode() & 0o777, 0o600);

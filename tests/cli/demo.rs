@@ -20,7 +20,7 @@ fn leader(text: &str) -> Pid {
 }
 
 #[test]
-fn a_demo_starts_sees_a_node_come_and_go_survives_its_leader_and_resumes() {
+fn the_demo_reports_member_changes_and_a_failover_and_keeps_data_across_a_restart() {
     let dir = TestDir::new();
     let port = free_ports();
     let mut demo = start(dir.path(), port, "first.log");

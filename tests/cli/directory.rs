@@ -30,7 +30,7 @@ fn refused(id: &str, addr: &str, dir: &Path) -> ExitOutput {
 }
 
 #[test]
-fn a_taken_port_leaves_the_directory_alone() {
+fn serve_creates_no_data_directory_if_its_port_is_in_use() {
     let dir = TestDir::new();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = taken.local_addr().unwrap().to_string();
@@ -135,7 +135,7 @@ fn a_restarted_node_keeps_its_data_and_ignores_the_join_flag() {
 
 /// systemd restarts a node after exit code 1, but not after exit code 2.
 #[test]
-fn settings_that_contradict_the_files_end_with_the_code_for_wrong_settings() {
+fn serve_exits_with_code_2_if_its_flags_conflict_with_the_data_directory() {
     let dir = TestDir::new();
     let data = dir.path().join("n1");
     let mut node = Node::start(&data, &["--bootstrap"]);

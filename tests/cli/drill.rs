@@ -125,7 +125,7 @@ fn the_demo_removes_its_test_key_and_adds_nodes_up_to_seven_voters() {
 }
 
 #[test]
-fn the_demo_shows_a_manually_started_node_and_returns_to_normal_speed() {
+fn a_manually_started_node_appears_in_the_demo_and_ends_slow_motion_and_partitions() {
     let demo = Demo::start();
     demo.act("speed/slow");
     demo.watch("slow motion", |state| state["is_slow"] == true);

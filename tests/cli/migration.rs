@@ -3,7 +3,7 @@
 use crate::connection::SavedLogin;
 
 #[test]
-fn an_import_is_refused_only_if_its_own_keys_could_be_evicted() {
+fn an_import_is_refused_only_if_the_imported_keys_could_be_evicted() {
     let operator = SavedLogin::new();
     operator.succeeds("export dump.rdb");
     operator.succeeds("config set max-memory-policy allkeys-lru");
@@ -61,7 +61,7 @@ fn an_import_uses_the_backup_location_in_the_configuration_file() {
 }
 
 #[test]
-fn an_export_reports_what_it_omits_in_every_form_of_output() {
+fn an_export_reports_omitted_data_in_table_json_and_piped_output() {
     let operator = SavedLogin::new();
     let note = "an export does not contain versioned keys, leases, search indexes";
     assert!(operator.succeeds("export table.rdb").out.contains(note));

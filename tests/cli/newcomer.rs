@@ -20,7 +20,7 @@ fn start(dir: &Path, args: &[&str]) -> Node {
 }
 
 #[test]
-fn serve_alone_bootstraps_a_node_and_the_next_one_resumes_it() {
+fn serve_without_flags_bootstraps_a_node_and_keeps_its_data_across_restarts() {
     let dir = TestDir::new();
     let mut node = start(dir.path(), &[]);
     assert_eq!(node.ask("SET k v"), "+OK");

@@ -106,7 +106,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
-fn the_file_and_the_arguments_configure_the_node() {
+fn redis_conf_and_command_line_arguments_configure_the_node() {
     let service = Service::new();
     let file = "hz 10\nsave 60 1\ntimeout 5\nmaxmemory 100m\nmaxmemory-policy allkeys-lru\n\
                 notify-keyspace-events Ex\n";
@@ -393,7 +393,7 @@ fn a_member_without_requirepass_requires_the_current_password_of_the_first_node(
 }
 
 #[test]
-fn a_member_that_restarts_without_a_majority_saves_no_older_state() {
+fn a_member_restarted_without_a_majority_does_not_save_older_data_to_its_rdb_file() {
     let services = [Service::new(), Service::new(), Service::new()];
     assert_eq!(services[0].start("").process.terminate(), Some(0));
     let nodes = [0, 1, 2].map(|number| start_member(&services, number, ""));

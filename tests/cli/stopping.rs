@@ -21,7 +21,7 @@ fn sigterm_and_sigint_end_a_node_with_0() {
 }
 
 #[test]
-fn a_waiting_node_ends_with_0_too() {
+fn sigterm_ends_a_node_that_is_waiting_to_join_with_exit_code_0() {
     let dir = TestDir::new();
     let mut node = Node::start(&dir.path().join("n1"), &[]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());

@@ -29,7 +29,7 @@ fn an_unknown_flag_or_command_shows_the_usage() {
 }
 
 #[test]
-fn a_node_does_not_start_unprotected_if_a_secret_is_in_a_variable() {
+fn serve_refuses_secrets_in_environment_variables_and_suggests_the_file_variables() {
     for variable in ["QUORATE_PASSWORD", "QUORATE_CLUSTER_SECRET"] {
         let mut command = quorate();
         command.args(["serve", "--id", "n1", "--data-dir", "never-made"]);
@@ -117,7 +117,7 @@ fn help_lists_every_flag_with_its_variable() {
 }
 
 #[test]
-fn the_version_includes_its_commit_and_differs_from_a_release() {
+fn the_version_includes_the_git_commit_and_differs_from_the_recorded_release() {
     let ended = run(&["--version"]);
     assert_eq!(ended.code, Some(0));
     let version = ended.out.trim().strip_prefix("quorate ").unwrap();

@@ -18,7 +18,7 @@ fn write(lock: &Lock, value: &str) -> Transaction {
 }
 
 #[test]
-fn the_delayed_write_of_a_former_holder_has_no_effect() -> Outcome {
+fn a_delayed_transaction_of_a_former_lock_holder_has_no_effect() -> Outcome {
     run(async {
         let cluster = Cluster::start(3).await?;
         let leader = cluster.leader().await?;
@@ -75,7 +75,7 @@ fn require_held_fails_once_its_lock_is_lost_even_if_the_lock_is_acquired_again()
 }
 
 #[test]
-fn a_retry_returns_the_original_replies_after_the_lock_is_lost() -> Outcome {
+fn a_transaction_retried_by_idempotency_key_returns_its_replies_after_lock_release() -> Outcome {
     run(async {
         let node = Builder::new("n1").in_memory().start().await?;
         let lock = node.versioned().lock("task", LONG).await?;
@@ -90,7 +90,7 @@ fn a_retry_returns_the_original_replies_after_the_lock_is_lost() -> Outcome {
 }
 
 #[test]
-fn a_restarted_node_with_the_disk_engine_reaches_the_same_results() -> Outcome {
+fn require_held_still_checks_its_lock_after_a_restart_with_the_disk_engine() -> Outcome {
     let dir = tempfile::tempdir()?;
     let builder = || Builder::new("n1").data_dir(dir.path()).engine(Engine::disk());
     run(async {

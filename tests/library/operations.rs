@@ -156,7 +156,7 @@ fn a_node_requires_tls_and_keeps_an_audit_log() -> Outcome {
 }
 
 #[test]
-fn a_node_replaces_itself_and_its_successor_keeps_the_data() -> Outcome {
+fn replace_member_can_replace_the_calling_node_and_the_new_node_has_the_data() -> Outcome {
     for has_peer in [false, true] {
         let network = quorate::Network::new();
         let builder = |name: &str| Builder::new(name).in_memory().network(&network);

@@ -76,7 +76,7 @@ DOCUMENT_STEPS = limit("document-steps", "256", COMMANDS, "", row("JSON path"))
 DOCUMENT_FILTERS = limit("document-filters", "32", COMMANDS, "", row("JSON path"))
 DOCUMENT_MATCHES = limit("document-matches", "1,048,576", ONLY_RESP, "", row("JSON path"))
 DOCUMENT_WORK = limit("document-work", "67,108,864", ONLY_RESP, "", row("work of one JSON command", "32"),
-                      elsewhere=("crates/json/src/tests/limits.rs::commands_reach_the_work_limit_at_their_golden_counts",
+                      elsewhere=("crates/json/src/tests/limits.rs::json_commands_cost_fixed_work_units_and_fail_one_unit_over_the_work_limit",
                                  "a client can't observe the units"))
 DOCUMENT_MSET = limit("document-mset", "64 MiB", ONLY_RESP, "JSON_MSET_BYTES_MAX", row("total size of the documents that one `JSON.MSET` writes"))
 DOCUMENT_RESP = limit("document-resp", "30", COMMANDS, "JSON_RESP_DEPTH_MAX", row("levels of arrays and objects that `JSON.RESP` returns"))
@@ -157,7 +157,7 @@ UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "", row("pub/sub message
                     elsewhere=("crates/node/src/clients/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
                                "a client can't keep a node from delivering"))
 BACKLOG = limit("backlog", "30", ONLY_RESP, "", row("pub/sub messages that another member has not acknowledged"),
-                elsewhere=("crates/sim/tests/scenarios/messages.rs::a_pause_that_outlasts_the_backlog_disconnects_the_subscriber_before_any_later_message",
+                elsewhere=("crates/sim/tests/scenarios/messages.rs::a_subscriber_whose_paused_node_missed_messages_is_disconnected_and_sees_no_gap",
                            "a client can't pause a member"))
 MESSAGES = limit("messages", "40 MiB", ONLY_RESP, "", row("unread pub/sub messages per node"))
 RAISED_MESSAGES = limit("raised-messages", "300 MiB", ONLY_RESP)

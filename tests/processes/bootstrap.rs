@@ -287,7 +287,7 @@ fn a_node_behind_address_translation_is_reached_at_what_it_advertises() {
 }
 
 #[test]
-fn nodes_with_peers_but_without_an_expected_size_name_the_missing_setting() {
+fn nodes_with_peers_but_without_bootstrap_expect_log_the_missing_setting() {
     let mut cluster = expecting(2);
     for node in 0..2 {
         cluster.recipe_mut(node).flags.drain(..2);

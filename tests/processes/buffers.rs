@@ -150,7 +150,7 @@ fn node_with_large_value(value: &str) -> Cluster {
 }
 
 #[test]
-fn slow_but_steady_redis_readers_are_not_evicted() {
+fn slow_but_steady_redis_clients_stay_connected_when_the_buffer_pool_is_full() {
     let value = "v".repeat(30_000_000);
     let mut get = Pipeline::default();
     get.push(&["GET", "k"], &format!("${}\r\n{value}\r\n", value.len()));
@@ -158,7 +158,7 @@ fn slow_but_steady_redis_readers_are_not_evicted() {
 }
 
 #[test]
-fn slow_but_steady_http_readers_are_not_evicted() {
+fn slow_but_steady_http_clients_stay_connected_when_the_buffer_pool_is_full() {
     let value = "v".repeat(30_000_000);
     read_slowly(&node_with_large_value(&value), 500_000, |addr| {
         let answer = http::request_within(LONG, addr, "GET /v1/kv/k", &[], b"").unwrap();

@@ -94,14 +94,14 @@ fn connections_that_nobody_closes(nodes: usize, engine: &[&str]) {
 }
 
 #[test]
-fn connections_that_nobody_closes_do_not_stop_a_node() {
+fn leaked_client_connections_do_not_stop_a_single_node() {
     for engine in ENGINES {
         connections_that_nobody_closes(1, engine);
     }
 }
 
 #[test]
-fn connections_that_nobody_closes_do_not_stop_a_cluster() {
+fn leaked_client_connections_do_not_stop_a_cluster() {
     connections_that_nobody_closes(3, &[]);
 }
 

@@ -42,7 +42,7 @@ fn lists(addr: &str, args: &[&str], fits: impl Fn(&Value) -> bool) {
 }
 
 #[test]
-fn the_commands_show_all_members_and_mark_the_one_that_does_not_answer() {
+fn diagnostic_cli_commands_cover_all_members_and_mark_an_unreachable_member() {
     let mut cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let (addr, far) = (&cluster.addr(followers[0]).to_owned(), followers[1]);

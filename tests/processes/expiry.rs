@@ -75,7 +75,7 @@ fn a_key_expires_on_every_node_and_no_new_leader_brings_it_back() {
 }
 
 #[test]
-fn a_key_set_anew_or_made_persistent_outlives_its_first_expiry() {
+fn overwriting_or_persisting_a_key_cancels_its_expiry_on_every_node() {
     let cluster = Cluster::of(3);
     let asked = Instant::now();
     for node in cluster.running() {

@@ -41,7 +41,7 @@ fn clients_fail_over_when_their_node_is_shut_down() {
 }
 
 #[test]
-fn every_node_reports_the_leader_under_the_configured_name_to_every_user() {
+fn sentinel_get_master_addr_returns_the_leader_on_any_node_even_to_a_limited_user() {
     let cluster = Cluster::with_flags(3, &["--master-name", "sessions"]);
     cluster.tell(0, &["ACL", "SETUSER", "app", "on", ">secret", "~*", "+get"]);
     for node in 0..3 {

@@ -396,7 +396,7 @@ fn stops_nobody_and_catches_up(flags: &[&str]) {
 }
 
 #[test]
-fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_recovers_after_deletions() {
+fn a_disk_four_times_the_data_size_never_fills_and_deletions_free_a_full_disk() {
     if can_mount() {
         for flags in ENGINES {
             for nodes in [1, 3] {

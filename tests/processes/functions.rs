@@ -124,7 +124,7 @@ fn a_full_store_rejects_libraries_and_runs_only_functions_whose_flags_allow_it()
 }
 
 #[test]
-fn dumps_of_libraries_go_to_redis_and_valkey_and_come_back() {
+fn function_dump_and_restore_interoperate_with_redis_and_valkey_in_both_directions() {
     for server in reference::servers() {
         let cluster = Cluster::of(1);
         // The library is long enough for Redis to compress it, and for a worker thread to parse it.

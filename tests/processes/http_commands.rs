@@ -198,7 +198,7 @@ fn a_command_without_a_reply_has_an_unknown_outcome_and_info_needs_no_leader() {
 }
 
 #[test]
-fn commands_accept_the_configured_password_and_info_does_not_count_as_a_read() {
+fn the_endpoint_requires_the_password_and_info_does_not_count_as_a_read() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("password");
     std::fs::write(&file, "pw").unwrap();

@@ -24,7 +24,7 @@ fn sample(addr: &str, after: &Value, meanwhile: impl Fn(), fits: impl Fn(&Value)
 }
 
 #[test]
-fn the_history_shows_load_and_leader_changes_but_not_its_own_requests() {
+fn the_metrics_history_shows_load_and_leader_changes_but_not_monitoring_requests() {
     let mut cluster = Cluster::of(3);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let (name, addr) =
@@ -78,7 +78,7 @@ fn the_replay_of_the_log_after_a_restart_does_not_count_as_writes() {
 }
 
 #[test]
-fn the_log_is_readable_in_pages_and_shows_no_password() {
+fn the_log_endpoint_pages_through_raft_entries_and_shows_no_password() {
     // Use the default sizes, so that the Raft log is not truncated during the test.
     for engine in ["memory", "disk"] {
         let mut cluster = Cluster::empty(&["--engine", engine]);

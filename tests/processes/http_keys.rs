@@ -72,7 +72,7 @@ fn a_follower_lists_keys_of_every_type_in_byte_order() {
 }
 
 #[test]
-fn a_document_is_returned_as_json_and_other_types_are_still_refused() {
+fn get_returns_a_json_document_with_an_etag_but_rejects_a_hash() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let ask = |key: &str, header: (&str, &str)| -> Response {
@@ -108,7 +108,7 @@ fn a_document_is_returned_as_json_and_other_types_are_still_refused() {
 }
 
 #[test]
-fn a_match_over_many_keys_takes_several_pages_but_listing_prefixes_takes_one() {
+fn a_glob_filter_over_many_keys_needs_several_pages_but_a_prefix_listing_needs_one() {
     for engine in ENGINES {
         let cluster = Cluster::with_flags(1, engine);
         let addr = cluster.addr(0);

@@ -211,7 +211,7 @@ fn a_watch_delivers_each_revision_once_across_a_failover_and_resumes_elsewhere()
 }
 
 #[test]
-fn a_lease_is_renewed_listed_and_takes_its_keys_with_it() {
+fn a_lease_can_be_renewed_and_listed_and_its_expiry_or_revocation_deletes_its_keys() {
     let cluster = Cluster::of(3);
     let addr = cluster.addr(cluster.followers()[0]);
     let (kept, left) = (lease(addr, 600), lease(addr, 5));
@@ -236,7 +236,7 @@ fn a_lease_is_renewed_listed_and_takes_its_keys_with_it() {
 }
 
 #[test]
-fn a_lock_passes_over_waiters_that_hung_up_or_lost_their_lease_also_after_a_killed_leader() {
+fn a_lock_queue_drops_disconnected_and_revoked_waiters_and_survives_a_leader_kill() {
     let mut cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let addr = &cluster.addr(followers[0]).to_owned();

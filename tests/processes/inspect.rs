@@ -28,7 +28,7 @@ fn everything(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 }
 
 #[test]
-fn a_killed_nodes_directory_is_shown_and_left_as_it_is() {
+fn inspect_reads_the_data_directory_of_a_killed_node_without_modifying_it() {
     for flags in ENGINES {
         is_shown_and_left_as_it_is(flags);
     }
@@ -161,7 +161,7 @@ fn shell_completion_offers_valid_values_and_completes_files_only_for_paths() {
 }
 
 #[test]
-fn completions_and_manual_pages_come_from_the_flags() {
+fn generated_shell_completions_and_man_pages_contain_the_cli_flags() {
     for shell in ["bash", "zsh", "fish"] {
         let said = quorate(&["completions", shell]);
         let text = String::from_utf8(said.out).unwrap();

@@ -12,7 +12,7 @@ use crate::{tls, tool};
 const THREADS: [&str; 2] = ["--io-threads", "2"];
 
 #[test]
-fn large_values_and_long_pipelines_pass_and_are_there_after_a_kill() {
+fn a_large_value_and_a_long_pipeline_are_served_and_survive_a_leader_kill() {
     let mut cluster = Cluster::with_flags(3, &THREADS);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let value: String = (0..1_000_000)

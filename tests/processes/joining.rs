@@ -25,7 +25,7 @@ fn a_fourth_node_joins_under_load_and_gets_a_vote() {
 }
 
 #[test]
-fn a_waiting_node_is_added_by_any_member_in_every_dialect() {
+fn a_follower_adds_a_waiting_node_through_each_http_join_endpoint() {
     let mut cluster = Cluster::of(2);
     cluster.tell(0, &["SET", "k", "v"]);
     let dialects = [
@@ -49,7 +49,7 @@ fn a_waiting_node_is_added_by_any_member_in_every_dialect() {
 }
 
 #[test]
-fn a_node_that_waits_says_so_and_answers_no_requests() {
+fn a_node_waiting_to_join_is_live_but_not_ready_and_rejects_writes() {
     let mut cluster = Cluster::empty(&[]);
     let node = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(node, "listening on");

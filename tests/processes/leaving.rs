@@ -28,7 +28,7 @@ fn assert_ends_with_an_explanation(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
-fn a_removed_follower_stops_with_an_explanation_and_stays_away() {
+fn a_removed_follower_exits_with_an_explanation_and_exits_again_when_restarted() {
     let mut cluster = Cluster::of(4);
     let load = Load::start(&cluster, 2);
     load.go_on(20);

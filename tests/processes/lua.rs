@@ -31,7 +31,7 @@ fn script_kill_ends_a_script_that_reads_on_any_other_node() {
 }
 
 #[test]
-fn writes_wait_for_a_script_until_the_threshold_and_reads_continue() {
+fn a_long_script_blocks_writes_until_the_busy_reply_threshold_but_not_reads() {
     let cluster = Cluster::with_flags(1, &["--busy-reply-threshold", "0"]);
     let send = |words: &[&str]| {
         let mut client = connect(cluster.addr(0)).unwrap();
@@ -59,7 +59,7 @@ fn writes_wait_for_a_script_until_the_threshold_and_reads_continue() {
 }
 
 #[test]
-fn scripts_see_subscribers_and_info_and_their_calls_are_counted() {
+fn scripts_can_call_publish_pubsub_and_info_and_count_in_commandstats() {
     for engine in ENGINES {
         let cluster = Cluster::with_flags(1, engine);
         // Subscribe to so many patterns that matching a channel runs outside the event loop.

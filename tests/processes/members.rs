@@ -272,7 +272,7 @@ fn a_change_that_would_lose_the_quorum_is_rejected_unless_forced() {
 }
 
 #[test]
-fn a_node_that_was_started_as_a_learner_stays_one_and_does_not_count() {
+fn a_node_started_with_the_learner_flag_serves_clients_but_is_never_promoted() {
     let mut cluster = Cluster::of(1);
     let first = cluster.addr(0).to_owned();
     let learner = cluster.plan(&["--join", &first, "--learner"]);
@@ -299,7 +299,7 @@ fn a_node_that_was_started_as_a_learner_stays_one_and_does_not_count() {
 }
 
 #[test]
-fn status_can_be_watched_and_the_doctor_finds_what_is_wrong() {
+fn status_watch_streams_member_states_and_doctor_reports_a_killed_node() {
     let mut cluster = Cluster::of(3);
     let addr = cluster.addr(0).to_owned();
     let mut watch = std::process::Command::new(binary())

@@ -158,7 +158,7 @@ fn a_transaction_of_compressed_values_is_refused_before_they_are_all_unpacked() 
 }
 
 #[test]
-fn idempotency_keys_do_not_fill_an_empty_store() {
+fn stored_idempotency_keys_alone_do_not_exhaust_max_memory() {
     let cluster = Cluster::with_flags(1, &["--max-memory", "1mb"]);
     for n in 0..2500 {
         let name = format!("{n:0250}");

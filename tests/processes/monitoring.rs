@@ -80,7 +80,7 @@ fn a_follower_times_each_step_of_a_write_and_info_reports_the_same_values() {
 }
 
 #[test]
-fn the_manual_has_every_metric_and_dashboard_and_alerts_use_no_others() {
+fn every_metric_is_documented_and_dashboards_and_alerts_use_only_existing_metrics() {
     let page = page(&with_shards(), 0);
     let all = metrics(&page);
     let names: BTreeSet<_> = all.iter().map(|[name, ..]| *name).collect();
@@ -110,7 +110,7 @@ fn the_manual_has_every_metric_and_dashboard_and_alerts_use_no_others() {
 
 /// Under Kubernetes, clusters in different namespaces have the same `job` label.
 #[test]
-fn no_alert_or_panel_mixes_namespaces() {
+fn alert_and_grafana_queries_that_use_the_job_label_also_use_the_namespace_label() {
     for file in ["alerts.yml", "grafana.json"] {
         let text = fs::read_to_string(path(&format!("packaging/monitoring/{file}"))).unwrap();
         for line in text.lines().filter(|line| !line.contains(r#""name": "namespace""#)) {

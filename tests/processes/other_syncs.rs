@@ -181,7 +181,7 @@ fn a_failed_snapshot_sync_loses_no_data_and_does_not_truncate_the_log() {
 }
 
 #[test]
-fn a_member_that_cannot_sync_a_snapshot_refuses_it_and_takes_the_next() {
+fn a_member_rejects_a_snapshot_whose_fsync_fails_and_installs_the_next_snapshot() {
     if !is_permitted() {
         return;
     }
@@ -244,7 +244,7 @@ fn refused_and_taken(flags: &[&str]) {
 }
 
 #[test]
-fn a_newcomer_that_cannot_sync_its_identity_is_no_member_until_it_can() {
+fn a_new_node_joins_only_after_the_fsync_of_its_identity_succeeds() {
     if !is_permitted() {
         return;
     }

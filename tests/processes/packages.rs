@@ -24,7 +24,7 @@ fn does_its_job(module: &str, script: &str) {
 }
 
 #[test]
-fn a_rate_limit_holds_over_all_nodes() {
+fn the_python_limits_package_enforces_one_rate_limit_across_all_nodes() {
     does_its_job("limits", include_str!("packages/limits.py"));
 }
 
@@ -34,6 +34,6 @@ fn django_redis_has_one_cache_and_its_locks_on_all_nodes() {
 }
 
 #[test]
-fn containers_of_pottery_are_the_same_on_all_nodes() {
+fn the_python_pottery_package_sees_the_same_collections_on_all_nodes() {
     does_its_job("pottery", include_str!("packages/pottery.py"));
 }

@@ -61,7 +61,7 @@ fn assert_serves_stale_reads(cluster: &Cluster, node: usize) {
 }
 
 #[test]
-fn a_leader_without_a_majority_refuses_in_bounded_time_and_heals() {
+fn a_leader_without_a_majority_rejects_requests_in_bounded_time_and_later_recovers() {
     let mut cluster = Cluster::of(3);
     let load = Load::start(&cluster, 2);
     load.go_on(20);

@@ -126,7 +126,7 @@ fn bootstrap_expect_stores_the_helm_charts_always_primary_default() {
 }
 
 #[test]
-fn a_node_starts_with_urls_and_patterns_in_http_host() {
+fn the_http_host_flag_accepts_a_url_and_ignores_a_wildcard_with_a_warning() {
     use std::io::{Read as _, Write as _};
 
     let cluster = Cluster::with_flags(1, &["--http-host", "https://kv.example/ui,*.example"]);

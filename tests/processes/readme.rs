@@ -74,7 +74,7 @@ fn the_first_commands_of_the_readme_work() {
 }
 
 #[test]
-fn the_nodes_in_the_readme_have_valid_settings() {
+fn the_quorate_serve_examples_in_the_readme_have_valid_flags() {
     let dir = TempDir::with_prefix("quorate-readme-").unwrap();
     for (name, text) in [("password", "s3cret"), ("secret", "0123456789abcdef")] {
         fs::write(dir.path().join(name), text).unwrap();

@@ -223,7 +223,7 @@ fn an_interrupted_recovery_is_finished(flags: &[&str]) {
 }
 
 #[test]
-fn what_can_not_be_recovered_is_refused_with_the_reason() {
+fn recover_rejects_a_missing_directory_and_a_node_that_never_joined_a_cluster() {
     let mut cluster = Cluster::empty(&[]);
     let dir = cluster.dir().join("nothing");
     let nothing = dir.display().to_string();

@@ -122,7 +122,7 @@ const RELEASES: &[&str] = &[
 ];
 
 #[test]
-fn groups_hold_and_release_entries_as_in_redis() {
+fn consumer_groups_reference_and_release_stream_entries_as_in_redis() {
     let Some(redis) = ReferenceKind::Redis.start() else { return };
     let seed = seed::get();
     let cluster = Cluster::with_flags(1, ENGINES[usize::try_from(seed % 2).unwrap()]);

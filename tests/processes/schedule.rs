@@ -356,7 +356,7 @@ fn when_the_uploader_is_killed_another_member_aborts_its_upload_and_backs_up() {
 }
 
 #[test]
-fn a_stalled_backup_ends_before_its_old_values_fill_a_leader_or_a_follower() {
+fn a_stalled_backup_is_aborted_before_retained_old_values_exceed_the_memory_limit() {
     for (nodes, reason) in [(1, "take the leader beyond"), (2, "exceed the memory limit")] {
         let Some(server) = Server::start(&[]) else { return };
         let mut cluster = Cluster::empty(&["--engine", "memory", "--max-memory", "24mb"]);

@@ -163,7 +163,7 @@ fn the_documented_openssl_and_curl_commands_work() {
 }
 
 #[test]
-fn our_commands_take_a_self_signed_certificate_and_name_the_flag_that_is_missing() {
+fn the_cli_accepts_a_self_signed_certificate_and_names_the_missing_tls_flag() {
     let (certificate, key) = (data("self-signed.pem"), data("self-signed.key"));
     let own = ["--tls-cert", &certificate, "--tls-key", &key];
     let flags = [&own[..], &["--tls", "allow", "--tls-client-ca", &certificate]].concat();

@@ -77,7 +77,7 @@ fn a_shutdown_puts_a_popped_element_back_if_its_reply_was_not_fully_sent() {
 }
 
 #[test]
-fn a_loader_receives_the_reply_of_every_executed_command_and_then_the_end_of_the_stream() {
+fn at_shutdown_a_pipelining_client_gets_a_reply_to_every_executed_command_then_eof() {
     let mut cluster = Cluster::of(1);
     let mut loader = TcpStream::connect(cluster.addr(0)).unwrap();
     let commands = format!("INCR count\r\nSET k {}\r\n", "v".repeat(1000)).repeat(1000);

@@ -109,7 +109,7 @@ fn a_node_that_is_told_to_join_another_cluster_than_its_own_serves_nobody() {
 }
 
 #[test]
-fn a_cluster_of_several_members_reports_another_cluster_and_keeps_serving() {
+fn on_split_brain_a_multi_member_cluster_keeps_serving_and_a_lone_node_refuses() {
     let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     (0..3).for_each(|node| cluster.restart(node));
@@ -150,7 +150,7 @@ fn nodes_restored_separately_from_one_backup_grant_no_locks_and_restore_warns() 
 }
 
 #[test]
-fn a_survivor_that_was_recovered_serves_alone_unless_another_one_was_recovered_too() {
+fn a_recovered_node_serves_but_a_second_separately_recovered_node_refuses_writes() {
     let mut cluster = Cluster::empty(&[]);
     for _ in 0..3 {
         cluster.plan(&[]);

@@ -206,17 +206,17 @@ fn open_all(kind: &str) {
 }
 
 #[test]
-fn nodes_that_an_older_version_has_stopped_open_whole_in_either_engine() {
+fn cleanly_stopped_data_directories_of_older_versions_load_fully_in_either_engine() {
     open_all("one-*-stopped");
 }
 
 #[test]
-fn nodes_that_were_killed_while_they_cleared_a_database_open_whole_in_either_engine() {
+fn data_directories_of_nodes_killed_during_a_flush_load_fully_in_either_engine() {
     open_all("one-*-killed");
 }
 
 #[test]
-fn clusters_of_an_older_version_open_whole_with_all_that_was_acknowledged() {
+fn three_node_clusters_of_older_versions_restart_with_every_acknowledged_write() {
     open_all("three-*");
 }
 
@@ -237,7 +237,7 @@ fn what_an_older_version_has_stored_is_split_into_shards() {
 }
 
 #[test]
-fn a_demo_of_an_older_version_resumes() {
+fn quorate_demo_resumes_from_the_directory_of_an_older_version() {
     if !tool::is_there(&["zstd", "--version"]) {
         return;
     }

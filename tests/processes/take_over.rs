@@ -117,7 +117,7 @@ fn restarted_nodes_of_the_old_region_exit_and_can_join_the_new_cluster_once_wipe
 }
 
 #[test]
-fn without_a_secret_the_old_cluster_stops_although_the_password_has_changed() {
+fn take_over_without_a_cluster_secret_stops_the_old_cluster_after_a_password_change() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("password");
     fs::write(&file, "old").unwrap();

@@ -58,7 +58,7 @@ fn redis_cli_curl_and_quorate_commands_use_tls_on_the_shared_port() {
 }
 
 #[test]
-fn a_certificate_logs_its_user_in_over_both_protocols() {
+fn a_client_certificate_authenticates_its_user_over_resp_and_http() {
     let wanted: [&[&str]; 2] = [&["redis-cli", "--tls", "--version"], &["curl", "--version"]];
     if !wanted.into_iter().all(tool::is_there) {
         return;

@@ -10,7 +10,7 @@ use crate::quorate::{binary, done, refused, run};
 use crate::tool;
 
 #[test]
-fn commands_use_a_serving_node_among_several_addresses() {
+fn the_cli_skips_dead_and_unjoined_nodes_in_its_address_list() {
     let mut cluster = Cluster::of(3);
     let waiting = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(waiting, "listening on");
@@ -34,7 +34,7 @@ fn commands_use_a_serving_node_among_several_addresses() {
 }
 
 #[test]
-fn commands_find_a_node_by_its_http_address_or_its_config_file() {
+fn the_cli_finds_a_node_by_its_http_address_or_its_config_file() {
     for own in ["http-listen", "resp-listen"] {
         let mut cluster = Cluster::empty(&[]);
         let apart = free_addr();

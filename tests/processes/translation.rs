@@ -143,7 +143,7 @@ fn permitted() -> bool {
 }
 
 #[test]
-fn a_node_in_a_network_of_its_own_leads_through_a_router_and_comes_back_at_another_port() {
+fn a_node_behind_nat_can_become_leader_and_rejoin_at_another_forwarded_port() {
     if !permitted() {
         return;
     }

@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::patience::LONG;
 
 #[test]
-fn one_client_unblock_ends_a_pop_that_has_just_arrived() {
+fn client_unblock_ends_a_just_received_blpop_on_the_first_attempt() {
     let cluster = Cluster::of(3);
     for node in 0..3 {
         let mut worker = connect(cluster.addr(node)).unwrap();

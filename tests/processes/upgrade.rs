@@ -67,7 +67,7 @@ fn a_cluster_before_0_6_0_refuses_a_rolling_upgrade_and_upgrades_by_a_full_resta
 }
 
 #[test]
-fn each_shard_raises_its_format_after_the_root() {
+fn each_shard_upgrades_its_format_version_after_the_root_group() {
     let mut cluster = Cluster::with_flags(3, SHARDS);
     upgrade(&mut cluster);
     for shard in 1..=4 {

@@ -146,7 +146,7 @@ fn a_locked_out_operator_can_log_in_with_the_password_file() {
 }
 
 #[test]
-fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behind() {
+fn a_removed_password_on_a_lagging_node_allows_no_request_that_needs_the_leader() {
     let mut cluster = Cluster::of(3);
     cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">old", ">new", "+@all", "~*", "&*"]);
     // The next entry makes node 2 persist that the previous entry is committed.
@@ -195,7 +195,7 @@ fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behin
 }
 
 #[test]
-fn our_own_commands_log_in_as_any_user() {
+fn the_cli_logs_in_as_the_acl_user_named_by_the_user_flag() {
     let cluster = Cluster::of(1);
     let [file, backup] =
         ["password", "backup"].map(|name| cluster.dir().join(name).display().to_string());

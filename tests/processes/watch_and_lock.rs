@@ -95,7 +95,7 @@ fn watch_suggests_set_versioned_when_a_matching_redis_key_is_written() {
 }
 
 #[test]
-fn lock_gives_the_command_its_token_and_has_its_exit_code() {
+fn quorate_lock_passes_the_fencing_token_to_its_child_and_returns_its_exit_code() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let lock = |words: &[&str]| quorate::run(&[&["lock", "job", "--addr", addr], words].concat());

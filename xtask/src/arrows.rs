@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_follow_the_dependency_table_but_may_import_env() {
+    fn dev_dependencies_follow_the_dependency_table_but_may_include_quorate_env() {
         assert!(
             check(&workspace("quorate-engine", "quorate-env", DependencyKind::Tests)).is_empty()
         );
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn package_without_a_row_and_row_without_a_package_are_reported() {
+    fn crate_missing_from_the_dependency_table_and_stale_table_row_are_reported() {
         let mut packages = workspace("xtask", "serde_json", DependencyKind::Product);
         packages.last_mut().unwrap().name = "quorate-attic".to_owned();
         let complaints = check(&packages);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn crates_import_only_earlier_rows() {
+    fn dependency_table_lists_each_crate_after_the_crates_that_it_imports() {
         for (index, row) in CRATES.iter().enumerate() {
             for import in row.imports {
                 assert!(

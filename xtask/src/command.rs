@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_run_has_the_lowest_priority_and_keeps_both_outputs() {
+    fn run_idly_uses_nice_19_and_captures_stdout_and_stderr() {
         let line = CommandLine::of(&["sh", "-c", "nice; echo $WORD >&2; false"]);
         let (verdict, output) = line.variable("WORD", "late").run_idly().unwrap();
         assert_eq!((verdict, output.as_str()), (Verdict::Failed, "19\nlate\n"));

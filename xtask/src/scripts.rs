@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_are_known_by_their_first_line_and_typed_python_by_its_hints() {
+    fn shell_scripts_are_detected_by_their_first_line_and_typed_python_by_type_hints() {
         for text in ["#!/bin/sh\n", "#!/usr/bin/env bash\n", "# shellcheck shell=bash\n"] {
             assert!(is_shell(text), "{text}");
         }

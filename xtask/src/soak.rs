@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_become_variables_and_unknown_ones_are_refused() {
+    fn soak_flags_become_environment_variables_and_unknown_flags_are_rejected() {
         let variables = TORTURE.parse(&["--minutes", "10", "--engine", "disk"]).unwrap();
         let expected = [("QUORATE_TORTURE_MINUTES", "10"), ("QUORATE_TORTURE_ENGINE", "disk")];
         assert_eq!(variables, expected.map(|(name, value)| (name, value.to_owned())));

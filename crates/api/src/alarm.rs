@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_advised_limit_is_a_round_size_above_the_data_and_the_old_limit() {
+    fn the_suggested_memory_limit_is_a_round_size_above_the_usage_and_the_old_limit() {
         for (used, limit, advised) in
             [(0, 1 << 20, "2mb"), (67_111_123, 32 << 20, "88mb"), (11 << 30, 12 << 30, "15gb")]
         {

@@ -313,7 +313,7 @@ mod tests {
     /// The file lists the commands that the logs of released versions may contain. Its lines never
     /// change; a release adds the commands of its format.
     #[test]
-    fn released_commands_keep_their_number_and_format_and_new_ones_have_a_newer_format() {
+    fn released_commands_keep_their_ids_and_new_commands_need_a_newer_cluster_format() {
         let released: Vec<&str> = include_str!("command/released.txt").lines().collect();
         let format_of = |line: &&str| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap();
         let newest = released.iter().map(format_of).max().unwrap();

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_alone_needs_a_unit_from_its_setting() {
+    fn a_duration_without_a_unit_is_accepted_only_if_the_setting_has_a_default_unit() {
         assert_eq!((ms("10", Some(SECOND)), ms("0.5", Some(SECOND))), (Ok(10_000), Ok(500)));
         assert_eq!((ms("10", Some(MILLISECOND)), ms("5s", Some(MILLISECOND))), (Ok(10), Ok(5000)));
         assert_eq!(ms("10", None), Err(FORMS.to_owned()));

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_read_in_any_order_and_joined() {
+    fn slot_ranges_are_parsed_in_any_order_and_adjacent_or_overlapping_ranges_merge() {
         let read = |text: &str| text.parse::<Slots>().ok();
         assert_eq!(read("16383, 5,0-4,2-3,7"), slots(&[(0, 5), (7, 7), (16383, 16383)]));
         for wrong in ["", "1,", "16384", "3-2", "-1", "1-2-3", "a"] {

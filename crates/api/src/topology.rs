@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_have_forty_digits_and_differ_in_the_first_eight() {
+    fn redis_cluster_node_ids_have_forty_hex_digits_and_start_with_the_node_number() {
         assert_eq!(node_id("00000000deadbeef", 26), "0000001a000000000000000000000000deadbeef");
         assert_eq!(node_id("", u64::MAX).len(), 40);
         assert_ne!(node_id("c0ffee", 1), node_id("c0ffee", 1 << 32 | 1));

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observer_sees_a_command_that_was_blocked_throughout_its_watch() {
+    fn a_traffic_observer_counts_an_earlier_blpop_only_if_it_is_still_blocked_at_detach() {
         let tap = Tap::default();
         let call = crate::OwnedCall::new(["BLPOP", "high", "low", "0"]).unwrap();
         let guard = tap.remember_blocked(Origin::default(), call);

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_that_advises_flags_names_their_variables() {
+    fn an_error_that_suggests_flags_also_names_the_equivalent_environment_variables() {
         let text = with_variables("set --password-file, or `--insecure`; not --x".to_owned());
         assert!(text.ends_with("variables: QUORATE_INSECURE, QUORATE_PASSWORD_FILE"), "{text}");
     }

@@ -633,7 +633,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_bootstraps_or_joins() {
+    fn bootstrap_join_and_bootstrap_expect_select_the_startup_mode_and_conflicts_fail() {
         let entrance = |flags: &[(&'static str, &str)], file: &[(&'static str, &str)]| {
             check(flags, file).map(|settings| settings.server.node.entrance)
         };

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_of_backups_displaces_no_older_backup_before_its_time() {
+    fn a_burst_of_backups_does_not_make_older_backups_expire_early() {
         let names = [100, 200, 310, 320, 330, 340, 400].map(|second| name("aa", second));
         let retention = Retention { every: Duration::from_secs(100), ..limits(3, None) };
         assert_eq!(left(retention, 340, &names[..6]), names[..6]);

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cause_has_its_released_text() {
+    fn connection_error_messages_of_earlier_releases_each_identify_one_cause() {
         use ConnectionFailure as Cause;
         for (text, cause) in [
             ("h:1: no server is listening (Connection refused)", Cause::NoServer),

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_stays_with_the_node_that_has_served_it() {
+    fn requests_go_to_the_same_node_until_that_node_fails() {
         let mut nodes = three();
         assert_eq!(ask(&nodes, "c", "").unwrap(), "c");
         assert_eq!(ask(&nodes, "abc", "").unwrap(), "c");

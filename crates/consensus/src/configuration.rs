@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_configuration_are_fixed() {
+    fn a_membership_configuration_has_a_stable_binary_encoding() {
         let configuration = MembershipConfig {
             voters: vec![NodeId(1), NodeId(300)],
             learners: vec![NodeId(2)],
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_change_are_fixed() {
+    fn a_membership_change_has_a_stable_binary_encoding() {
         let change = ConfigurationChange {
             steps: vec![MemberChange::AddLearner(NodeId(4)), MemberChange::Remove(NodeId(2))],
             context: Bytes::from_static(b"x"),

@@ -253,14 +253,14 @@ mod tests {
     }
 
     #[test]
-    fn an_append_comes_back_as_it_was_sent() {
+    fn an_append_entries_message_round_trips() {
         let mut bytes = Vec::new();
         encode(&append(), &mut bytes);
         assert_eq!(decode(bytes.into()), Ok(append()));
     }
 
     #[test]
-    fn the_bytes_of_an_append_are_fixed() {
+    fn an_append_entries_message_has_a_stable_encoding() {
         let mut bytes = Vec::new();
         encode(&append(), &mut bytes);
         let golden = [

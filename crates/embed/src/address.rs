@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_come_back_as_they_were_written() {
+    fn a_parsed_address_is_formatted_as_its_original_text() {
         for text in ["127.0.0.1:7400", "node-1.example:0", "[::1]:65535"] {
             assert_eq!(Address::parse(text).unwrap().to_string(), text);
         }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_mistake() {
+    fn an_address_parse_error_explains_how_to_fix_the_address() {
         for (text, advice) in [
             ("http://10.0.0.1:7400", "leave out http://, as in 10.0.0.1:7400"),
             ("redis://user:word@db1:6379/0", "leave out redis://, as in db1:6379"),

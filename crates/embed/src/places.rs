@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_for_member_connections_follows_the_shards_of_the_node() {
+    fn the_peer_connection_limit_scales_with_the_number_of_shards_on_the_node() {
         let capacity = ConnectionLimits::new(&quorate_env::real::env(), 0);
         for shards in [0, 3, 1] {
             capacity.make_for_shards(shards);
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_over_limit_connections_evict_the_oldest() {
+    fn a_full_queue_of_over_limit_connections_evicts_the_oldest_connection() {
         let crowd = OverLimitConnections::default();
         let mut waiting: Vec<_> = (0..=CROWD_MAX).map(|_| crowd.enter()).collect();
         let closed = |one: &mut oneshot::Receiver<Infallible>| {

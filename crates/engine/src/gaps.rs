@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_that_touch_become_one_and_a_put_cuts_them() {
+    fn adjacent_tombstone_ranges_are_merged_and_a_put_splits_a_range() {
         let mut gaps = gaps(&[("c", "f", 200), ("m", "p", 200), ("f", "h", 200), ("g", "n", 200)]);
         assert_eq!(*gaps.known, [gap("c", "p", 800)]);
         gaps.put(b"b");
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gap_with_the_fewest_tombstones_is_forgotten_first() {
+    fn a_full_cache_evicts_the_range_with_the_fewest_tombstones_first() {
         let mut gaps = GapCache::default();
         for n in 0..1000_u64 {
             gaps.learn(vec![gap(&format!("{n:04}a"), &format!("{n:04}b"), 64 + n * 7 % 1000)]);

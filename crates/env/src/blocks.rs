@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_are_filled_up_to_their_end_and_aligned() {
+    fn a_block_buffer_is_aligned_and_accepts_bytes_only_up_to_its_capacity() {
         let mut blocks = Blocks::new(2);
         assert_eq!(blocks.push(&[1; 5000]), 5000);
         assert_eq!(blocks.push(&[2; 5000]), 2 * BLOCK_BYTES - 5000);

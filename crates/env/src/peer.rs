@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_close_is_visible_behind_unread_bytes_and_a_write_then_reveals_that_nobody_reads() {
+    fn a_client_close_is_detected_despite_unread_bytes_and_a_write_then_causes_a_reset() {
         crate::real::run(async {
             let env = crate::real::env();
             let mut listener = env.net.listen("127.0.0.1:0").unwrap();

@@ -412,7 +412,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_kind_has_its_section_in_the_reference() {
+    fn every_problem_type_has_a_section_in_the_http_documentation() {
         for kind in ALL {
             let (status, name, title) = kind.row();
             let heading = format!("\n### {name}\n");

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_of_a_path_keeps_its_slashes() {
+    fn a_key_taken_from_the_url_path_keeps_its_slashes() {
         let uri = Uri::from_static("/v1/kv//a//b/?x");
         assert_eq!(rest(&uri, "/v1/kv/").unwrap(), b"/a//b/");
         assert!(segment(&uri, "/v1/kv/").is_err());

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_root_checkpoint_adopts_a_shards_import_phase_but_not_its_position() {
+    fn the_root_group_checkpoint_copies_a_shards_import_phase_but_not_its_offset() {
         let routes = Routes::of_info("0-16383", "").unwrap();
         let (commands, snapshot) = (Position::Commands { offset: 9, db: 1 }, |items| {
             Position::Snapshot { base: 9, items }

@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_passed_on_changed_dropped_or_refused() {
+    fn source_commands_are_forwarded_rewritten_skipped_or_rejected_for_replay() {
         for (line, expected) in [
             ("incr n", "Same"),
             ("PUBLISH __sentinel__:hello x", "Nothing"),

@@ -62,7 +62,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_file_with_any_byte_changed_or_any_word_missing_is_read_or_refused() {
+    fn parsing_an_aof_with_a_changed_byte_or_a_missing_argument_never_panics() {
         let all = LINES.map(|line| Vec::from_iter(line.split(' ')));
         let file: Vec<u8> = all.iter().flat_map(|words| encoded(words)).collect();
         assert_eq!(check_append_only(&file), LINES.len());

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_position_is_read_as_it_was_written() {
+    fn an_import_progress_record_round_trips_with_every_kind_of_position() {
         let positions = [
             Position::Start,
             Position::Snapshot { base: 1, items: 2 },

@@ -311,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_split_route_inherits_the_position_of_the_narrowest_enclosing_route() {
+    fn a_split_slot_range_resumes_from_the_progress_of_the_narrowest_enclosing_range() {
         let routes = Routes::of_info("0-99,200-8191 8192-16383 100-199", "").unwrap();
         let at = |offset| (String::new(), Position::Commands { offset, db: 0 });
         let stored = [("a", 1), ("a to 0-8191", 2), ("a to 0-99", 3), ("ab to 100-199", 4)];
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_goes_to_its_route_or_is_divided_or_refused() {
+    fn a_replayed_command_is_routed_to_one_shard_split_by_key_or_rejected() {
         // The slots of a, b and c are 15495, 3300 and 7365.
         let routes = Routes::of_info("0-4095,15495-15495 4096-15494,15496-16383", "").unwrap();
         assert_eq!(Vec::from_iter(routes.shards().map(|route| route.at)), [1, 3]);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn each_namespace_has_routes_and_a_flush_reaches_every_shard_of_its_database() {
+    fn commands_are_routed_by_namespace_and_flushdb_reaches_every_shard_of_its_database() {
         // The prefix "q" would capture the usual marker key of the default namespace.
         let routes = Routes::of_map(&with_namespaces(&[&[(0, "q")], &[(3, ""), (4, "")]]));
         assert_own_keys_are_on_their_routes(&routes);
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn marker_keys_reach_the_slots_of_a_spread_prefix_that_contains_braces() {
+    fn checkpoint_keys_reach_every_shard_of_a_sharded_prefix_even_with_braces_in_it() {
         // All keys of the last prefix are in slot 15495, so shard 2 needs no route.
         for (prefix, checkpoints) in [("p:", 3), ("p:{", 3), ("p:{}", 3), ("p:{a}", 2)] {
             let map = with_namespaces(&[&[(2, prefix)]]);

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_warns_about_indexes_unless_they_are_already_listed() {
+    fn a_search_index_in_an_rdb_file_adds_a_warning_only_if_ft_list_gave_none() {
         let listed = note(&Value::Array(vec![Value::Simple("orders".into())]));
         for (earlier, expected) in [(listed, "orders"), (None, "FT._LIST")] {
             let mut source_stats = SourceStats::default();

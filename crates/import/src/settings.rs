@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn notifications_are_reported_if_the_source_publishes_any() {
+    fn the_import_warns_about_keyspace_notifications_only_if_the_source_publishes_any() {
         for silent in ["", "KE", "x"] {
             assert_eq!(notifications(silent, &defaults()), None, "{silent}");
         }
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn each_difference_is_reported_with_its_remedy_until_the_cluster_has_the_setting() {
+    fn each_source_setting_that_differs_from_the_cluster_is_reported_with_a_remedy() {
         assert_eq!(defaults().notes(&defaults()), [""; 0]);
         let source = settings(["xE", "volatile-ttl", "300", "32"]);
         let notes = source.notes(&defaults());

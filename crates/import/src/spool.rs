@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resumed_import_keeps_the_contiguous_segments() {
+    fn a_resumed_import_keeps_spooled_data_up_to_the_first_gap() {
         let dir = tempfile::tempdir().unwrap();
         let spool = small(dir.path());
         assert_eq!(spool.recover(100, false).unwrap(), 100);

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_does_not_name_its_keys_requires_a_new_scan() {
+    fn flushes_swapdb_and_eval_make_the_set_of_unverified_keys_unknown() {
         let unverified = UnverifiedKeys::default();
         assert_eq!(unverified.take(), None);
         for line in ["FLUSHALL", "flushdb ASYNC", "SWAPDB 0 1", "EVAL code 0"] {

@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_group_of_commands_is_charged_for_its_own_copies() {
+    fn unanswered_commands_are_charged_for_their_size_times_their_number_of_copies() {
         let mut buffers = BufferAccounting::new(&Pool::default());
         let bytes = GROUP_BYTES - COMMAND_OVERHEAD_BYTES;
         buffers.on_submit(1, bytes, || 3);

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_is_that_of_the_last_full_second() {
+    fn commands_per_second_counts_the_last_full_second() {
         let counters = Counters::default();
         let at = |ms| Mono(Duration::from_millis(ms));
         counters.count_commands(at(1_100), 5);

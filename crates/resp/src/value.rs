@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_count_reserves_little() {
+    fn a_huge_declared_array_or_map_length_is_not_preallocated() {
         assert_eq!(decode(b"*9223372036854775807\r\n:1\r\n"), Ok(vec![]));
         assert_eq!(decode(b"%9223372036854775807\r\n:1\r\n"), Ok(vec![]));
     }

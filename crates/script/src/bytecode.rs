@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn constants_helpers_and_read_only_tables_are_stateless() {
+    fn a_library_with_only_constants_helpers_and_read_only_tables_is_stateless() {
         for text in [
             "redis.register_function('f', function() local n = 0 n = n + 1 return {n} end)",
             "local A, B, C = 2 ^ 10, 'x' .. redis.REDIS_VERSION, true

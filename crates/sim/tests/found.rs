@@ -213,7 +213,7 @@ impl ThreeVoters {
 /// a later entry was still in flight. When that entry was acknowledged, raft-rs looked for the
 /// leader among the members and panicked.
 #[test]
-fn a_removed_leader_handles_acknowledgements_of_later_entries() {
+fn a_removed_leader_steps_down_and_does_not_panic_on_acks_of_later_log_entries() {
     let ending = lived(|env| {
         Box::pin(async move {
             let mut three = ThreeVoters::new(&env).await;

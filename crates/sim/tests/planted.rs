@@ -284,7 +284,7 @@ fn the_simulator_finds_every_planted_bug_that_is_not_rare() {
 
 /// The `list` and `lease` properties have no planted bugs of their own, so reuse other bugs.
 #[test]
-fn an_inconsistent_list_and_a_lease_that_ends_early_are_found() {
+fn the_checkers_find_an_inconsistent_key_listing_and_an_early_lease_expiry() {
     for (bug, properties) in
         [(PlantedBug::SnapshotOverlays, &["list"]), (PlantedBug::LeaseClockCountsAgain, &["lease"])]
     {
@@ -306,7 +306,7 @@ fn the_pubsub_checker_finds_a_router_that_reorders_replies_from_shards() {
 
 /// Shards refuse keys that they do not own, so a wrong shard map only causes delays.
 #[test]
-fn commands_that_go_to_the_wrong_shard_do_no_harm() {
+fn misrouted_commands_are_refused_by_the_shard_and_violate_no_invariant() {
     let (planted, profile) = (Some(PlantedBug::Misroutes), Some("groups".to_owned()));
     let campaign = Campaign { planted, profile, ..Campaign::default() };
     for seed in 0..2 {

@@ -93,7 +93,7 @@ fn the_harsh_profile_runs_and_counts_its_faults() {
 }
 
 #[test]
-fn part_of_a_plan_can_be_run() {
+fn a_plan_with_its_faults_removed_runs_and_passes_the_checks() {
     let setup = setup(Defect::LazySync);
     let mut plan = plan(1, &setup);
     plan.faults.clear();

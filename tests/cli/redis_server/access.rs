@@ -212,7 +212,7 @@ fn saves_and_shutdown_follow_their_own_acl_rules() {
 }
 
 #[test]
-fn a_login_during_the_start_succeeds_and_lasts() {
+fn auth_during_startup_succeeds_and_the_connection_stays_authenticated() {
     let service = Service::new();
     let mut node = service.start("--requirepass p");
     let setup = ["AUTH p", "ACL SETUSER default -flushall", "ACL SETUSER app on >a +@all"];

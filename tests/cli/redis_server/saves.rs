@@ -240,7 +240,7 @@ fn a_new_rdb_file_follows_the_umask_even_after_an_import_and_the_data_stays_priv
 }
 
 #[test]
-fn the_old_append_only_file_does_not_replace_the_data_of_a_save() {
+fn a_first_start_refuses_an_append_only_file_that_is_older_than_the_rdb_file() {
     let service = Service::new();
     service.write_increments(3);
     drop(service.start("--appendonly yes"));

@@ -62,7 +62,7 @@ fn get_history_lists_puts_and_deletes_back_to_the_compacted_revision() {
 }
 
 #[test]
-fn binary_keys_and_long_listings_are_read_within_the_users_permissions() {
+fn the_cli_handles_binary_keys_and_long_key_lists_and_respects_acl_permissions() {
     let cluster = Cluster::of(1);
     let said = |line: &str| done(&on(&cluster, line));
     let (key, bytes) = (r#""b\xff\x00""#, Vec::from_iter(0..=255_u8));

@@ -59,7 +59,7 @@ fn keys_are_written_through_a_follower_and_read_at_their_revisions() {
 }
 
 #[test]
-fn one_stream_renews_many_leases_in_their_order() {
+fn a_keepalive_stream_answers_pipelined_requests_in_request_order() {
     let cluster = Cluster::of(1);
     run(async {
         let client = connect(cluster.addr(0)).await;
@@ -155,7 +155,7 @@ fn at_the_memory_limit_writes_are_refused_and_an_alarm_is_listed() {
 }
 
 #[test]
-fn without_a_majority_a_call_ends_at_its_deadline_or_says_that_nothing_was_applied() {
+fn without_a_majority_calls_time_out_or_fail_with_no_leader_and_are_not_applied() {
     let mut cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     run(async {

@@ -43,7 +43,7 @@ fn chunk(reader: &mut BufReader<TcpStream>) -> Option<Value> {
 }
 
 #[test]
-fn a_leader_key_with_a_lease_is_taken_watched_renewed_and_given_up() {
+fn the_json_gateway_serves_the_txn_watch_and_lease_calls_of_a_client_election() {
     let cluster = Cluster::of(3);
     let addr = cluster.addr(cluster.followers()[0]);
     assert_eq!(ask(addr, "GET /version", "", "").1["etcdserver"], "3.6.5");

@@ -26,7 +26,7 @@ fn post(path: &str, headers: &str, body: &str) -> String {
 }
 
 #[test]
-fn a_paused_follower_accepts_a_new_user_and_still_answers_logins_without_a_majority() {
+fn a_lagging_follower_logs_in_a_new_user_and_answers_logins_without_a_majority() {
     let mut cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let addr = cluster.addr(followers[0]).to_owned();

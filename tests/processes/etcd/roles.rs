@@ -116,7 +116,7 @@ fn etcd_root_cannot_manage_redis_users_or_disable_the_configured_password() {
 }
 
 #[test]
-fn a_revoked_permission_ends_on_every_node_and_a_recreated_role_has_no_users() {
+fn permission_revocation_applies_on_every_node_and_a_recreated_role_has_no_users() {
     let cluster = Cluster::of(3);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
@@ -156,7 +156,7 @@ fn a_revoked_permission_ends_on_every_node_and_a_recreated_role_has_no_users() {
 }
 
 #[test]
-fn auth_enable_keeps_root_and_redis_logins_with_the_password_file_working() {
+fn after_auth_enable_the_password_file_still_logs_in_etcd_root_and_redis_clients() {
     let mut cluster = Cluster::of(1);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     let file = cluster.dir().join("password");
@@ -222,7 +222,7 @@ fn root_can_snapshot_stored_scripts_only_while_the_default_user_has_no_password(
 }
 
 #[test]
-fn roles_need_support_on_all_members_and_enabling_auth_needs_a_root_login() {
+fn granting_a_role_needs_an_upgraded_cluster_and_auth_enable_needs_a_root_login() {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_as(JoinMode::Bootstrap, |recipe| {
         recipe.variables = vec![("QUORATE_TEST_FORMATS".to_owned(), "1-3".to_owned())];

@@ -152,7 +152,7 @@ fn a_watch_and_its_writer_on_a_follower_do_not_notice_that_the_leader_is_killed(
 }
 
 #[test]
-fn a_node_that_shuts_down_sends_its_watchers_elsewhere() {
+fn a_node_shutdown_ends_watch_streams_with_status_unavailable() {
     let mut cluster = Cluster::of(1);
     run(async {
         let mut watch = Watch::of(&connect(cluster.addr(0)).await, watcher("a")).await;

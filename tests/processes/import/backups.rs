@@ -63,7 +63,7 @@ pub(crate) fn counts(report: &Value, names: &str) -> Value {
 }
 
 #[test]
-fn check_compares_keys_missing_keeps_existing_keys_and_merge_overwrites_them() {
+fn import_flags_check_missing_and_merge_compare_keep_and_overwrite_existing_keys() {
     for engine in ENGINES {
         let (old, cluster) = (Cluster::with_flags(1, engine), Cluster::with_flags(1, engine));
         tell(
@@ -312,7 +312,7 @@ fn an_interrupted_import_of_a_large_key_never_exposes_or_leaves_partial_data() {
 }
 
 #[test]
-fn a_full_cluster_keeps_no_part_of_a_key() {
+fn an_import_that_fails_with_oom_leaves_no_partial_key() {
     let cluster = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "64mb"]);
     add(&cluster, "RPUSH long", 600, |_| "x".repeat(10_000));
     let file = backup(&cluster, "backup", &[]);

@@ -63,7 +63,7 @@ fn check_of_a_replica_reports_incompatibilities_of_the_primary_and_all_replicas(
 }
 
 #[test]
-fn a_server_with_default_settings_has_no_difference_even_after_an_earlier_check() {
+fn repeated_checks_of_a_default_redis_server_report_no_incompatibility() {
     let cluster = Cluster::of(1);
     for program in servers::all() {
         let redis = Redis::start(&program, &[]);

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 
 #[test]
-fn an_rdb_file_of_each_server_arrives_whole() {
+fn rdb_files_of_all_redis_and_valkey_versions_are_imported_completely() {
     let cluster = Cluster::of(1);
     for program in servers::all() {
         let redis = Redis::start(&program, &[]);
@@ -84,7 +84,7 @@ fn corrupt_or_unsuitable_input_is_reported_before_anything_is_written() {
 }
 
 #[test]
-fn damage_that_hides_the_rest_of_an_append_only_file_is_not_taken_for_a_crash() {
+fn corruption_in_the_middle_of_an_aof_is_not_mistaken_for_a_truncated_tail() {
     let cluster = Cluster::of(1);
     let path = cluster.dir().join("appendonly.aof");
     let (multi, set) = ("*1\r\n$5\r\nMULTI\r\n", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n");

@@ -92,7 +92,7 @@ fn imports_from_servers_and_files_coexist_under_separate_prefixes() {
 }
 
 #[test]
-fn a_flush_and_a_restart_affect_only_the_keys_of_the_import() {
+fn a_source_flush_and_import_restart_delete_only_keys_in_the_imported_scope() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("MSET user:1 1 user:2 2 job:1 3; SELECT 1; SET one 1");

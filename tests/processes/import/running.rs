@@ -185,7 +185,7 @@ fn lost_or_rejected_writes_end_the_import_permanently() {
 }
 
 #[test]
-fn a_replica_with_tls_and_a_user_is_followed_and_its_primary_is_paused() {
+fn import_follows_a_replica_with_tls_and_a_login_and_pauses_its_primary_to_cut_over() {
     let Some(program) = servers::old() else { return };
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/tls/tests/data");
     let [certificate, key, ca] =
@@ -300,7 +300,7 @@ fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() 
 }
 
 #[test]
-fn a_scan_that_compares_few_keys_still_finds_that_keys_are_missing() {
+fn a_scan_import_detects_missing_keys_by_key_count_even_with_compare_0() {
     let Some(program) = servers::newest() else { return };
     let redis = Redis::start(&program, &["--notify-keyspace-events", "EA"]);
     let cluster = Cluster::of(1);
@@ -356,7 +356,7 @@ fn replicas_that_sentinels_could_promote_accept_no_writes_after_the_cut_over() {
 }
 
 #[test]
-fn a_consumer_that_the_source_does_not_replicate_is_not_a_difference() {
+fn an_unreplicated_stream_consumer_on_the_source_does_not_fail_the_cut_over() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("XGROUP CREATE jobs workers $ MKSTREAM");
@@ -366,7 +366,7 @@ fn a_consumer_that_the_source_does_not_replicate_is_not_a_difference() {
 }
 
 #[test]
-fn a_failover_of_the_source_does_not_choose_the_import() {
+fn failover_on_the_source_promotes_a_real_replica_instead_of_the_import_process() {
     let Some(program) = servers::newest() else { return };
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let import = Import::start(&cluster, &[&primary.url, "--follow"]).caught_up();

@@ -192,7 +192,7 @@ fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_re
 }
 
 #[test]
-fn the_check_finds_obstacles_in_the_target_cluster() {
+fn check_rejects_a_function_name_conflict_and_merging_an_aof() {
     let Some(program) = servers::old() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     load(&redis.addr, "#!lua name=theirs\nredis.register_function('f', function() end)");

@@ -94,7 +94,7 @@ fn undo_a_flush(
 }
 
 #[test]
-fn a_flush_is_undone_into_the_other_engine_although_the_uploader_was_killed() {
+fn a_restore_into_the_other_engine_undoes_a_flush_after_the_uploader_was_killed() {
     for (engine, other) in ENGINES.into_iter().zip([ON_DISK, &[]]) {
         let dir = tempfile::tempdir().unwrap();
         let place = dir.path().to_str().unwrap();
@@ -127,7 +127,7 @@ fn a_restore_from_s3_undoes_a_flush_although_the_uploader_was_killed_mid_upload(
 }
 
 #[test]
-fn the_log_finds_writes_of_every_protocol_and_shows_no_secret() {
+fn backup_log_lists_archived_writes_of_every_protocol_and_shows_no_secret() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let cluster = Cluster::with_flags(1, &flags(place));
@@ -276,7 +276,7 @@ fn restore_rejects_a_bad_archive_file_or_a_target_outside_the_archive() {
 }
 
 #[test]
-fn the_loss_of_the_last_file_is_noticed_and_a_restore_states_until_when_it_is_complete() {
+fn a_missing_last_archive_file_is_detected_and_restore_reports_its_recovery_point() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = Cluster::with_flags(1, &flags(place));

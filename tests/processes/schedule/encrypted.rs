@@ -77,7 +77,7 @@ fn verify_and_restore_reject_a_wrong_key_and_damaged_or_unencrypted_backups() {
 }
 
 #[test]
-fn the_program_age_decrypts_a_backup_and_makes_keys_but_no_backups() {
+fn age_can_decrypt_backups_and_generate_keys_but_files_it_encrypts_are_rejected() {
     if !tool::is_there(&["age", "--version"]) {
         return;
     }
@@ -161,7 +161,7 @@ fn a_new_encryption_key_triggers_a_backup_and_cannot_be_read_or_set_remotely() {
 }
 
 #[test]
-fn without_the_key_nobody_adds_plain_files_to_encrypted_backups() {
+fn a_node_or_cli_without_the_key_adds_no_unencrypted_file_to_encrypted_backups() {
     let dir = tempfile::tempdir().unwrap();
     let ((key, _), place) = (keygen(dir.path(), "key"), dir.path().join("backups"));
     let flags = ["--backup-to", &text(&place), "--backup-every", "1s", "--archive-every", "1s"];

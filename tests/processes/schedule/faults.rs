@@ -43,7 +43,7 @@ fn doctor_says(cluster: &Cluster, words: &str) {
 }
 
 #[test]
-fn a_file_that_only_has_the_name_of_a_backup_is_not_recorded() {
+fn an_empty_file_with_a_backup_name_is_not_recorded_as_the_latest_backup() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--backup-to", text(dir.path()), "--backup-every", "2s", "--backup-keep", "1"];
     let cluster = Cluster::with_flags(1, &flags);

@@ -47,7 +47,7 @@ fn daily_backups_stay_until_no_member_is_configured_to_keep_them() {
 }
 
 #[test]
-fn a_cluster_and_its_clone_delete_nothing_until_the_operator_has_separated_them() {
+fn retention_is_suspended_while_a_cluster_and_its_clone_share_a_backup_location() {
     let dir = tempfile::tempdir().unwrap();
     let place = text(dir.path());
     let flags = ["--backup-to", &place, "--backup-every", "1s", "--archive-every", "1s"];

@@ -29,7 +29,7 @@ fn start_agent() -> String {
 }
 
 #[test]
-fn a_backup_uses_the_role_of_its_container_and_ignores_proxy_variables() {
+fn backup_create_uses_aws_container_credentials_and_ignores_http_proxy_variables() {
     let Some(server) = Server::start(&[]) else { return };
     let cluster = Cluster::with_flags(1, &[]);
     cluster.tell(0, &["SET", "k", "v"]);

@@ -55,7 +55,7 @@ fn the_backup_before_a_flush_stays_although_the_database_is_refilled_at_once() {
 }
 
 #[test]
-fn a_restore_from_a_location_with_two_clusters_mentions_the_archived_writes() {
+fn restore_from_a_location_shared_by_two_clusters_suggests_the_cluster_flag() {
     let dir = tempfile::tempdir().unwrap();
     let place = text(dir.path());
     let mut cluster = Cluster::with_flags(1, &flags(&place));
@@ -105,7 +105,7 @@ fn a_sharded_restore_ignores_corrupt_backups_that_its_target_does_not_need() {
 }
 
 #[test]
-fn with_shards_a_change_of_the_location_is_no_failure() {
+fn changing_the_backup_location_of_a_sharded_cluster_causes_no_backup_failure() {
     let mut cluster = Cluster::empty(&["--shards", "2", "--archive-every", "1s"]);
     let config = text(&cluster.dir().join("quorate.toml"));
     for number in 0..4 {

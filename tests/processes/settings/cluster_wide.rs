@@ -89,7 +89,7 @@ fn a_node_with_less_memory_joins_only_after_the_operator_lowers_the_limit() {
 }
 
 #[test]
-fn a_new_member_does_not_adopt_a_limit_that_all_members_have_raised_in_their_flags() {
+fn a_new_member_ignores_a_config_set_max_memory_that_a_later_flag_change_overrode() {
     let mut cluster = Cluster::with_flags(1, &["--max-memory", "8mb"]);
     done(&cluster, 0, &["config", "set", "max-memory", "16mb"]);
     done(&cluster, 0, &["config", "set", "timeout", "600"]);
@@ -101,7 +101,7 @@ fn a_new_member_does_not_adopt_a_limit_that_all_members_have_raised_in_their_fla
 }
 
 #[test]
-fn a_returning_member_evicts_nothing_after_a_reset_to_its_small_limit() {
+fn a_returning_member_skips_a_max_memory_reset_that_would_evict_keys() {
     let mut cluster = cache("64mb", &[]);
     done(&cluster, 0, &["config", "set", "max-memory", "96mb"]);
     let small = cluster.add_with_flags(JoinMode::Join, &["--max-memory", "8mb"]);
@@ -146,7 +146,7 @@ fn a_returning_members_outdated_max_memory_is_ignored_and_evicts_nothing() {
 }
 
 #[test]
-fn a_restored_cluster_uses_its_own_limit() {
+fn a_restored_cluster_uses_its_own_max_memory_instead_of_the_original_clusters() {
     let original = Cluster::of(1);
     done(&original, 0, &["config", "set", "max-memory", "16mb"]);
     let file = original.dir().join("backup").display().to_string();
@@ -160,7 +160,7 @@ fn a_restored_cluster_uses_its_own_limit() {
 }
 
 #[test]
-fn a_member_that_cannot_store_a_value_applies_it_and_adopts_it_again_after_a_restart() {
+fn a_member_that_cannot_persist_a_setting_reports_it_and_readopts_it_on_restart() {
     let mut cluster = Cluster::of(2);
     fs::create_dir(cluster.recipe(1).data_dir.join("settings.json.tmp")).unwrap();
     let output = done(&cluster, 0, &["config", "set", "timeout", "600"]);
@@ -170,7 +170,7 @@ fn a_member_that_cannot_store_a_value_applies_it_and_adopts_it_again_after_a_res
 }
 
 #[test]
-fn a_member_reports_the_updates_that_it_refuses_and_applies_the_others() {
+fn a_member_reports_rejected_setting_updates_and_applies_the_valid_updates() {
     let mut cluster = Cluster::of(1);
     cluster.kill(&[0]);
     let update = |value: &str| json!({ "version": 5, "value": value, "refusal": "not yet tried" });

@@ -322,7 +322,7 @@ fn replay_tolerates_wrong_backup_times_and_restore_reports_a_shard_missing_a_flu
 }
 
 #[test]
-fn a_recovery_with_a_newer_shard_from_another_node_syncs_the_roots_functions_to_it() {
+fn recover_with_a_newer_shard_copy_gives_it_the_lua_functions_of_the_root_group() {
     for engine in ENGINES {
         let mut cluster = three_machines(engine);
         load_function(&cluster, 0, 1);

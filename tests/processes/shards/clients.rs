@@ -114,7 +114,7 @@ fn http_has_tags_idempotency_keys_and_transactions(cluster: &Cluster) {
 }
 
 #[test]
-fn every_shard_evicts_by_the_policy_that_was_set_in_the_root() {
+fn config_set_maxmemory_policy_enables_eviction_in_all_shards() {
     let cluster = three_machines(&["--max-memory", "40mb"]);
     assert_eq!(info(&cluster, "maxmemory"), (40 << 20).to_string());
     cluster.tell(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);

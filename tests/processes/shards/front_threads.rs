@@ -91,7 +91,7 @@ fn stop_cleanly(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
-fn a_pre_split_connection_moves_to_a_front_thread_and_reaches_every_namespace() {
+fn after_a_split_an_open_connection_moves_to_a_front_thread_and_reaches_all_shards() {
     for io_threads in ["0", "2"] {
         let mut cluster =
             Cluster::with_flags(1, &[THREADS, &["--io-threads", io_threads]].concat());

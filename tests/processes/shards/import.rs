@@ -170,7 +170,7 @@ fn cross_slot_writes_from_redis_and_keys_from_etcd_are_imported_into_one_cluster
 }
 
 #[test]
-fn a_cluster_moves_to_shards_and_to_another_number_of_them_as_the_manual_says() {
+fn importing_a_backup_migrates_an_unsharded_cluster_to_four_and_then_three_shards() {
     let mut old = Cluster::of(1);
     tell(
         &old,

@@ -106,7 +106,7 @@ fn machines_join_and_leave_until_none_of_the_first_is_left() {
 }
 
 #[test]
-fn a_machine_that_has_lost_a_shard_or_its_disk_gets_all_back() {
+fn a_node_that_lost_a_shard_directory_or_its_disk_rejoins_all_shards() {
     let mut cluster = three_machines(&["--replace-lost"]);
     let load = Load::start(&cluster, 2);
     for (node, lost) in [(0, "shards/2"), (1, "shards/3/log"), (2, "")] {
@@ -167,7 +167,7 @@ fn leadership_is_balanced_automatically_and_transferred_at_shutdown() {
 }
 
 #[test]
-fn the_policy_moves_the_votes_of_a_lost_machine_in_all_shards() {
+fn the_member_policy_replaces_a_dead_voter_with_a_spare_in_all_shards() {
     let mut cluster = three_machines(&[]);
     let policy = ["--voters", "3", "--replace-after", "2s", "--forget-after", "4s"];
     done(&[&["member", "policy", "--addr", cluster.addr(1)], &policy[..]].concat());
@@ -207,7 +207,7 @@ fn is_taken(addr: &str, words: &[&str]) -> bool {
 }
 
 #[test]
-fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
+fn max_memory_limits_the_sum_of_all_shards_and_one_shard_may_use_most_of_it() {
     let cluster = alone(&["--shards", "4", "--max-memory", "40mb"]);
     // The allocator rounds each value and its key up to 256 KiB, so nearly 160 values fit in the
     // limit.
@@ -295,7 +295,7 @@ fn the_number_of_shards_matters_only_at_the_bootstrap() {
 }
 
 #[test]
-fn the_library_opens_no_directory_of_a_cluster_with_shards() {
+fn an_embedded_node_rejects_the_data_directory_of_a_sharded_cluster() {
     let mut cluster = alone(&["--shards", "2"]);
     assert!(cluster.terminate(0).success());
     let root = cluster.recipe(0).data_dir.clone();

@@ -7,7 +7,7 @@ use crate::patience::{LONG, until};
 use crate::quorate::{done, json, run};
 
 #[test]
-fn a_single_node_grows_to_four_nodes_and_the_node_receiving_the_command_leaves() {
+fn an_operator_shards_one_node_balances_over_four_nodes_and_removes_the_first() {
     let mut cluster = Cluster::of(1);
     let first = cluster.addr(0).to_owned();
     let at = |words: &'static str| Vec::from_iter(words.split(' ').chain(["--addr", &first]));

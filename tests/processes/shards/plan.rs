@@ -57,7 +57,7 @@ fn a_split_that_would_break_a_request_fails_and_names_the_client_command_and_key
 }
 
 #[test]
-fn a_split_between_the_queues_of_an_idle_worker_is_refused() {
+fn a_split_between_the_keys_of_a_blocked_blpop_is_refused() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let mut worker = connect(addr).unwrap();

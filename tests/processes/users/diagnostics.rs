@@ -107,7 +107,7 @@ fn diagnostics_reveal_other_clients_activity_only_to_users_with_permission() {
 }
 
 #[test]
-fn many_users_are_listed_in_order_between_other_replies() {
+fn pipelined_acl_users_and_acl_list_return_many_users_sorted_by_name() {
     let cluster = Cluster::of(1);
     let (mut connection, mut pipeline) = (connect(cluster.addr(0)).unwrap(), redis::pipe());
     let mut names = Vec::from_iter((10..60).flat_map(|n| [format!("a{n}"), format!("z{n}")]));

@@ -47,7 +47,7 @@ fn only_a_node_with_the_password_joins_and_the_password_can_change_node_by_node(
 }
 
 #[test]
-fn a_password_that_is_stored_later_also_keeps_nodes_out() {
+fn a_password_set_with_acl_setuser_is_required_of_joining_nodes() {
     let mut cluster = Cluster::of(2);
     cluster.tell(0, &["ACL", "SETUSER", "default", ">stored"]);
     wait_until_serving(&cluster, 1, "stored");

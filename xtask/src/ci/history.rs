@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn pass_is_current_only_on_its_own_commit() {
+    fn recorded_suite_success_counts_only_for_the_commit_that_was_tested() {
         let mut history = history("aaaa");
         history.update("sim", Verdict::Passed, "aaaa");
         history.update("deb", Verdict::Skipped, "aaaa");
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn suites_of_a_higher_level_are_listed_but_not_counted() {
+    fn suites_above_the_requested_ci_level_are_listed_but_not_counted_in_the_progress() {
         let mut history = history("aaaa");
         history.update("sim", Verdict::Passed, "aaaa");
         assert_eq!(history.progress(&SUITES, Level::Full), (1, 1));

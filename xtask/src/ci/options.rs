@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn status_judges_all_levels_unless_one_is_named() {
+    fn status_flag_defaults_to_the_release_level_unless_a_level_is_given() {
         assert_eq!(Options::parse(&["--status"]).unwrap().level, Level::Release);
         assert_eq!(Options::parse(&["--status", "--full"]).unwrap().level, Level::Full);
     }

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn background_suites_are_not_in_the_gate() {
+    fn background_suites_do_not_run_at_the_gate_ci_level() {
         let is_in_gate = |name| SUITES[position(name)].level == Gate;
         assert!(!BACKGROUND.into_iter().any(is_in_gate));
         assert!(!is_in_gate(FIRST_IDLE));

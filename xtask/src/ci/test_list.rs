@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn one_part_skips_exactly_the_tests_that_the_other_part_runs() {
+    fn command_for_unlisted_tests_skips_exactly_the_listed_tests() {
         assert!(list().listed().to_string().ends_with("--test t -- --exact a::one b::two"));
         let unlisted = list().unlisted().to_string();
         assert!(unlisted.ends_with("--test t -- --exact --skip a::one --skip b::two"));

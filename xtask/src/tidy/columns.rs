@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wide_message_is_reported_except_in_tests_and_tables() {
+    fn overlong_string_literal_line_is_reported_except_in_tests_and_command_tables() {
         let line = format!("let a = \"{}\";\n", "x".repeat(COLUMNS_MAX));
         let text = format!("{line}mod tests {{\n{line}}}\n");
         assert_eq!(too_wide("crates/node/src/a.rs", &text).len(), 1);

@@ -65,7 +65,7 @@ mod tests {
     const ROWS: &str = "//! Strings.\nconst C: &[Spec] = &[\n    Spec::new(Id::Get, \"GET\", 2, Family::String),\n    Spec::data(\n        Id::Set,\n        \"SET\",\n        -3,\n    ),\n];\n";
 
     #[test]
-    fn command_that_no_test_script_uses_is_reported() {
+    fn redis_command_that_no_test_script_uses_is_reported() {
         let findings = check(&Tree::of(&[
             ("crates/api/src/command/string.rs", ROWS),
             (INTERNAL, "Spec::new(Id::KvGet, \"KV.GET\", 2)"),
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn table_without_commands_is_reported() {
+    fn finding_no_redis_command_definitions_is_reported() {
         assert_eq!(check(&Tree::of(&[])).len(), 1);
     }
 }

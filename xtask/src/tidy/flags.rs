@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_in_a_library_crate_is_reported() {
+    fn mention_of_a_cli_flag_in_a_library_crate_is_reported() {
         for line in ["\"give another --id\",", "\"--join it\"", "(see --secret-file)", "`--x`"] {
             assert_eq!(found("crates/node/src/a.rs", line), 1, "{line}");
             assert_eq!(found("src/a.rs", line), 1, "{line}");

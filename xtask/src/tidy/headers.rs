@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_or_late_header_is_reported() {
+    fn module_doc_comment_that_is_missing_or_not_on_the_first_line_is_reported() {
         assert_eq!(findings_of("fn f() {}\n"), 1);
         assert_eq!(findings_of("use a;\n//! Late.\n"), 1);
         assert_eq!(findings_of("// No doc.\n"), 1);
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn sentence_may_span_lines() {
+    fn first_sentence_of_a_module_doc_comment_may_span_lines() {
         assert_eq!(findings_of("//! One\n//! sentence.\n//!\n//! More\n"), 0);
         assert_eq!(findings_of("//! A sentence. With more\n"), 0);
     }

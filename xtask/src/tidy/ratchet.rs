@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn code_after_tests_and_test_only_items_count() {
+    fn line_count_excludes_only_the_inline_test_module() {
         assert_eq!(lines_without_tests("a\n#[cfg(test)]\nmod tests {\n    b\n}\nc\n"), 2);
         assert_eq!(lines_without_tests("a\n#[cfg(test)]\nmod tests;\nc\n"), 4);
         assert_eq!(lines_without_tests("    #[cfg(test)]\n    fn f() {}\nc\n"), 3);

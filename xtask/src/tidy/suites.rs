@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn suites_with_a_row_and_other_files_are_not_reported() {
+    fn registered_suite_scripts_and_non_suite_files_are_not_reported() {
         for path in ["tests/jobs/run", "tests/release/rolling.py", ".ci/run", "packaging/deb/build"]
         {
             assert_eq!(findings(path, "#!/usr/bin/env bash\n"), 0, "{path}");

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_modules_side_by_side_are_reported() {
+    fn file_that_declares_too_many_submodules_is_reported() {
         assert_eq!(found(ROOT, "low.rs", &"pub(crate) mod a;\n".repeat(MODULES_MAX)), 0);
         assert_eq!(found(ROOT, "low.rs", &"pub(crate) mod a;\n".repeat(MODULES_MAX + 1)), 1);
     }

@@ -152,7 +152,7 @@ fn an_acl_rule_with_whitespace_is_rejected_unless_it_is_a_password() {
 }
 
 #[test]
-fn a_backup_needs_all_permissions_or_an_explicit_sync_rule_and_reading_all_keys() {
+fn a_backup_needs_an_unrestricted_user_or_explicit_sync_and_read_access_to_all_keys() {
     for (rules, may) in [
         ("+@all ~* &*", true),
         ("+sync %R~*", true),
@@ -325,7 +325,7 @@ fn a_denial_has_the_same_message_as_in_redis() {
 }
 
 #[test]
-fn a_change_that_removes_no_permission_is_detected() {
+fn a_changed_user_covers_the_old_user_only_if_no_permission_was_removed() {
     let grows = |before: &str, after: &str| user(after).covers(&user(before));
     assert!(grows("+get ~a", "+get ~a"));
     assert!(grows("+get ~a &x", "+@read ~a ~b &x &y"));
@@ -350,7 +350,7 @@ fn a_change_that_removes_no_permission_is_detected() {
 }
 
 #[test]
-fn the_implied_default_user_may_do_everything() {
+fn the_built_in_default_user_is_unrestricted_with_or_without_a_password() {
     let open = User::implied(None);
     assert_eq!(text(&open), "on nopass sanitize-payload ~* &* +@all");
     assert!(open.is_unrestricted() && open.accepts(b"whatever"));
@@ -506,7 +506,7 @@ fn narrowing_a_role_invalidates_the_acl_versions_of_role_holders_only() {
 }
 
 #[test]
-fn with_authentication_enabled_default_needs_a_password_to_access_versioned_keys() {
+fn with_etcd_auth_the_default_user_needs_a_password_for_vkv_and_admin_commands() {
     let ways = ["VKV.RANGE k", "ACL SETUSER a", "CONFIG SET a b", "SYNC", "MONITOR", "SLOWLOG GET"];
     let enabled = |rules| Arc::new(with_roles(rules, |roles| roles.enabled = 20));
     for users in [enabled(&[]), enabled(&[("default", "on nopass ~* &* +@all +sync")])] {
@@ -542,7 +542,7 @@ fn lease_revocation_is_confined_to_the_writable_key_patterns_of_the_user() {
 }
 
 #[test]
-fn the_root_role_may_back_up_only_if_default_is_unrestricted_and_has_no_password() {
+fn the_root_role_may_back_up_only_if_the_default_user_is_unrestricted_and_nopass() {
     for (default, name, expected) in [
         ("on nopass ~* &* +@all", "root", true),
         ("on nopass ~* &* +@all", "ann", false),

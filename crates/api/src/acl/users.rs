@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_a_password_never_publishes_a_default_user_without_one() {
+    fn the_node_password_still_applies_after_the_default_user_is_stored_with_nopass() {
         for enabled in [0, 5] {
             let (roster, mut users) = (SharedUsers::default(), Users::default());
             let mut roles = Roles::default();

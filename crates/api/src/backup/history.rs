@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_ages_by_log_timestamps_and_also_while_the_log_is_idle() {
+    fn backup_age_follows_log_timestamps_and_keeps_growing_while_the_log_is_idle() {
         let (age, mut history) = (BackupAge::default(), full("x"));
         assert_eq!(age.in_ms(&History::default(), 999_999, 70), 70);
         assert_eq!(age.in_ms(&history, 103, 5000), 100);

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_replaces_only_the_classes_that_it_lists() {
+    fn setting_output_buffer_limits_changes_only_the_listed_client_classes() {
         let limits = OutputLimits::default().with("PubSub 1gb 0 0 normal 1k 2kb 3").unwrap();
         let shown = "normal 1000 2048 3 slave 268435456 67108864 60 pubsub 1073741824 0 0";
         assert_eq!(limits.to_string(), shown);

@@ -36,7 +36,7 @@ fn the_pool_is_a_sixth_of_the_memory_limit_within_its_bounds() {
 }
 
 #[test]
-fn the_pool_may_exceed_its_limit_by_more_when_the_node_has_more_spare_memory() {
+fn the_margin_above_the_buffer_pool_limit_grows_with_the_spare_memory_of_the_node() {
     let pool = pool();
     // A node always reports at least an eighth of its memory limit as spare.
     for (limit, spare, expected) in
@@ -49,7 +49,7 @@ fn the_pool_may_exceed_its_limit_by_more_when_the_node_has_more_spare_memory() {
 }
 
 #[test]
-fn a_small_client_is_neither_paused_nor_refused_when_others_overfill_the_pool() {
+fn a_client_with_small_buffers_is_served_even_if_other_clients_overfill_the_pool() {
     let pool = pool();
     let large = Vec::from_iter((0..40).map(|_| charge(&pool, "default", 25 * MIB)));
     let mut small = charge(&pool, "default", 0);
@@ -92,7 +92,7 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
 }
 
 #[test]
-fn a_reader_may_pause_for_ten_seconds_but_must_keep_an_average_rate() {
+fn a_client_that_reads_in_bursts_stays_but_one_that_reads_too_slowly_is_evicted() {
     let pool = pool();
     let [bursty, trickling] = [(); 2].map(|()| charge(&pool, "shop", 60 * MIB));
     bursty.account().set_awaited(FreedBy::Reading);
@@ -107,7 +107,7 @@ fn a_reader_may_pause_for_ten_seconds_but_must_keep_an_average_rate() {
 }
 
 #[test]
-fn clients_waiting_for_memory_are_evicted_only_after_blocking_reads_for_ten_seconds() {
+fn clients_waiting_for_memory_are_evicted_only_after_prolonged_pool_exhaustion() {
     let pool = pool();
     let mut holder = charge(&pool, "shop", 0);
     assert!(grows(&mut holder, 70 * MIB) && holder.is_overdrawn());
@@ -172,7 +172,7 @@ impl Client {
 }
 
 #[test]
-fn random_clients_all_finish_within_the_bound_and_only_hung_clients_are_evicted() {
+fn random_clients_never_deadlock_on_the_pool_and_only_hung_clients_are_evicted() {
     const SIZE_MAX: usize = 40 * MIB;
     for seed in 1..=200_u64 {
         let mut state = seed;
@@ -251,7 +251,7 @@ fn a_pool_full_error_names_the_kind_of_consumer_that_was_refused() {
 }
 
 #[test]
-fn a_raised_output_limit_permits_unread_messages_outside_of_the_pool() {
+fn a_raised_pubsub_output_limit_exempts_the_extra_unread_messages_from_the_pool() {
     let pool = pool();
     pool.set_max_memory(768 << 20);
     for (hard, limit, counted) in [("32mb", 64, 500), ("0", 768, 64), ("400mb", 400, 164)] {

@@ -147,7 +147,7 @@ mod tests {
     ];
 
     #[test]
-    fn each_cause_has_its_released_text_and_no_other() {
+    fn error_messages_of_earlier_releases_are_unchanged_and_each_identifies_one_cause() {
         for (cause, text) in Cause::ALL.into_iter().zip(RELEASED) {
             let released = Error::not_applied(text);
             let created = match cause {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_released_phrases_mean_that_the_cluster_is_down() {
+    fn phrases_such_as_no_leader_mean_cluster_down_only_in_a_not_applied_error() {
         for phrase in ["no leader", "quorum", "majority", "no cluster", "shutting down"] {
             let reason = format!("before {phrase} after");
             assert!(is_cluster_down(&Error::not_applied(reason.clone())), "{phrase}");

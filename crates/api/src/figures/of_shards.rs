@@ -157,7 +157,7 @@ mod tests {
     use crate::status::MemberStatus;
 
     #[test]
-    fn a_shard_exports_22_series_plus_2_per_member_on_its_leader_and_1_if_remote() {
+    fn the_number_of_metric_series_per_shard_depends_on_the_role_and_the_member_count() {
         for (role, each) in [(Role::Follower, 22), (Role::Leader, 22 + 2 * MEMBERS_MAX)] {
             let members = vec![MemberStatus { matched: 1, ..MemberStatus::default() }; MEMBERS_MAX];
             let member = Status { role, members, ..Status::default() };
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn led_writes_sums_only_shards_led_now_and_hosted_at_the_previous_sample() {
+    fn the_write_count_of_led_shards_omits_shards_missing_from_the_previous_sample() {
         let figures = |members: &[(Role, u64)]| {
             let shard = |(at, &(role, writes))| {
                 ShardStatus::of_member(ShardId(at), Status { role, writes, ..Status::default() })

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cause_has_its_released_text_and_its_class() {
+    fn error_replies_of_earlier_releases_keep_their_text_and_classification() {
         use {ReplyCause as Cause, ReplyClass as Class};
         #[rustfmt::skip]
         let released = [
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn other_errors_have_no_class() {
+    fn error_replies_without_a_known_cause_are_not_classified() {
         for text in [
             "CONFLICT the idempotency key was already used for another request",
             "NOPERM No permissions to access a key",

@@ -12,7 +12,7 @@ const OPERATIONS: [RequestKind; 3] =
     [RequestKind::Read, RequestKind::IdempotentWrite, RequestKind::Write];
 
 #[test]
-fn retrying_depends_on_the_error_the_operation_and_whether_it_is_an_undo() {
+fn retries_depend_on_the_error_the_request_kind_and_the_client_or_undo_policy() {
     // The columns are the `OPERATIONS`: first for a client, and then for an undo.
     let table = [
         (Error::not_applied("no leader is known"), [true, true, true], [true, true, true]),
@@ -61,7 +61,7 @@ fn a_schedule_cannot_permit_an_unsafe_retry() {
 }
 
 #[test]
-fn the_unknown_outcome_of_a_write_outlasts_later_rejections() {
+fn a_write_with_an_unknown_outcome_reports_that_error_even_if_retries_are_rejected() {
     let failures = [Error::unknown("lost"), Error::loading(), Error::moved()];
     assert_eq!(run(RequestKind::IdempotentWrite, &failures).0, Err(failures[0].clone()));
     assert_eq!(run(RequestKind::Read, &failures).0, Err(Error::moved()));

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn request_names_are_limited_in_number_and_length_and_are_printable() {
+    fn the_cross_slot_report_keeps_a_limited_number_of_short_printable_request_names() {
         let mut found = CrossSlotReport::default();
         (0..20).for_each(|n| found.note(&format!("{}\r\n{}", n / 2, "x".repeat(99)), 2, 20 - n));
         assert_eq!((found.count, found.last_ms, found.names.len()), (40, 20, NAMES_MAX));

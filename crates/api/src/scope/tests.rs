@@ -16,7 +16,7 @@ const OF_CONNECTIONS: &str = "ACL AUTH CLIENT CLUSTER COMMAND CONFIG DEBUG DISCA
     WAITAOF WATCH";
 
 #[test]
-fn each_command_has_a_fitting_routing_or_is_listed_as_a_connection_command() {
+fn commands_routed_by_key_access_only_their_keys_and_connection_commands_are_listed() {
     for spec in (0..=u16::MAX).filter_map(command::by_id) {
         let name = spec.name;
         if !spec.is_read() && !spec.is_write() {
@@ -96,7 +96,7 @@ fn need(db: u8, line: &str) -> Result<DataAccess, String> {
 }
 
 #[test]
-fn a_command_needs_the_slot_of_its_keys_in_database_0_only() {
+fn commands_are_routed_by_hash_slot_only_in_database_0() {
     let of_a = Ok(DataAccess::One(Scope::slot(15_495)));
     assert_eq!(need(0, "GET a"), of_a);
     assert_eq!(need(0, "ZUNIONSTORE {a}1 2 {a}2 a"), of_a);
@@ -142,7 +142,7 @@ fn the_patterns_of_sort_must_have_the_tag_of_its_key_before_the_star() {
 }
 
 #[test]
-fn a_transaction_has_one_scope_with_its_watched_keys() {
+fn the_commands_and_watched_keys_of_a_transaction_must_share_one_routing_scope() {
     let scope = |watched: &[&'static str], lines: &[(u8, &str)]| {
         let watch = |key: &&'static str| Watch { db: 0, key: (*key).into(), revision: 0, seen: 0 };
         let calls = lines.iter().map(|(db, line)| call(*db, line)).collect();

@@ -95,7 +95,7 @@ mod tests {
     use crate::placement::LayoutStatus;
 
     #[test]
-    fn a_move_waits_for_an_unreachable_node_or_a_leader_and_queued_moves_are_counted() {
+    fn the_status_explains_why_shard_moves_are_blocked_and_counts_queued_moves() {
         let member = |node, silent_ms| {
             let (id, alive) = (format!("n{node}"), silent_ms == 0);
             MemberStatus { node, id, alive, silent_ms, ..MemberStatus::default() }

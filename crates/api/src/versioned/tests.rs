@@ -81,7 +81,7 @@ fn a_transaction_is_limited_in_length_and_depth() {
 }
 
 #[test]
-fn a_node_admits_the_transactions_that_its_setting_and_the_cluster_format_allow() {
+fn a_long_transaction_must_fit_the_operation_limit_and_needs_an_upgraded_cluster() {
     let limits = TxnLimits::new(200);
     let reads = |count| " ELSE RANGE a".repeat(count);
     let nested = |count| format!(" THEN TXN{} END", reads(count));

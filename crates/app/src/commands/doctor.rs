@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_working_cluster_advises_wiping_a_node_that_belongs_to_another_cluster() {
+    fn doctor_advises_wiping_a_node_of_another_cluster_only_if_this_cluster_is_healthy() {
         let recovered = met(&Report { cluster: "new".to_owned(), ..report() }, 0);
         let empties = |from: Report| {
             another_node(&from, &recovered).unwrap().advice.contains("empty its data directory")
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_node_reports_the_reason_and_skips_cluster_checks() {
+    fn doctor_reports_only_the_reason_for_waiting_if_a_node_has_no_cluster_yet() {
         let waits_for = "2 of 3 nodes found: n1, n4".to_owned();
         let report = Report { id: "n4".to_owned(), waits_for, ..Report::default() };
         let findings = cluster(&report, &[]);
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_member_on_the_loopback_address_of_another_host_is_no_problem() {
+    fn another_node_answering_at_a_live_members_loopback_address_is_only_advice() {
         for (addr, silent_ms, expected) in [
             ("127.0.0.1:6379", 0, Severity::Advice),
             ("127.0.0.1:6379", 5_000, Severity::Wrong),

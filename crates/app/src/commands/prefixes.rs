@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_name_entire_databases_or_prefixes_in_one_database() {
+    fn database_and_prefix_flags_select_whole_databases_or_prefixes_in_one_database() {
         for (flags, expected) in [
             ("--yes", ""),
             ("--database 3 --database 1 --database 3", "database 1, database 3"),

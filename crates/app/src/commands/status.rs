@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_a_leader_is_in_trouble() {
+    fn status_reports_a_problem_if_there_is_no_leader_or_the_node_has_no_cluster_yet() {
         let text = TEXT
             .replace("\nleader:1", "\nleader:0")
             .replace("raft_role:leader", "raft_role:candidate");

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_reset_separates_old_losses_from_new_ones() {
+    fn resetting_the_write_counters_keeps_earlier_lost_writes_in_a_separate_total() {
         let mut write_tracker = WriteTracker::new(5000);
         let kept = write(&mut write_tracker, WriteOutcome::Acknowledged);
         write(&mut write_tracker, WriteOutcome::Acknowledged);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_store_stays_small_and_deleted_keys_do_not_count_as_lost() {
+    fn the_demo_deletes_its_old_keys_without_counting_them_as_lost_writes() {
         let (mut write_tracker, mut store) = (WriteTracker::new(5000), BTreeSet::from([17]));
         for round in 1..=10 * KEPT {
             store.insert(write(&mut write_tracker, WriteOutcome::Acknowledged));

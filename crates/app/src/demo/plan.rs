@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_with_something_else_is_left_alone() {
+    fn a_demo_directory_with_unrelated_files_is_rejected_and_left_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("thesis.txt"), "x").unwrap();
         let text = DemoConfig::make(&layers(dir.path(), &[])).unwrap_err().to_string();

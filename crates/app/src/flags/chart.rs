@@ -22,7 +22,7 @@ fn file(name: &str) -> String {
 }
 
 #[test]
-fn each_flag_is_a_value_of_the_chart_or_is_set_by_it_or_is_left_out_on_purpose() {
+fn each_serve_flag_is_covered_by_the_helm_chart_or_listed_as_not_offered() {
     let schema: Value = serde_json::from_str(&file("values.schema.json")).unwrap();
     let settings = schema["properties"]["settings"]["properties"].as_object().unwrap();
     let templates = file("templates/statefulset.yaml") + &file("templates/configmap.yaml");

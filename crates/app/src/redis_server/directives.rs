@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_that_cannot_be_read_twice_is_refused() {
+    fn a_configuration_from_standard_input_or_a_device_file_is_refused() {
         assert!(read(&["/dev/null".into()]).unwrap_err().contains("regular file"));
         assert!(read(&["-".into()]).unwrap_err().contains("standard input"));
     }

@@ -300,7 +300,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_save_replaces_the_append_only_files_whatever_their_name_and_keeps_those_of_redis() {
+    fn a_save_replaces_oddly_named_aof_files_and_preserves_the_original_redis_files() {
         let dir = tempfile::tempdir().unwrap();
         let files = DataFiles {
             dir: dir.path().to_owned(),

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn user_options_take_precedence_and_the_process_restarts_only_once() {
+    fn user_allocator_options_take_precedence_and_defaults_are_added_only_once() {
         assert_eq!(added(0, ON_REQUEST, "thp:never"), format!(",{ONE_ARENA},thp:always,thp:never"));
         let first = options(0, ON_REQUEST, OsStr::new("thp:never")).unwrap();
         assert_eq!(options(0, ON_REQUEST, &first), None);

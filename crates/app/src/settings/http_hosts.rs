@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ambiguous_entry_allows_no_host() {
+    fn a_wildcard_or_malformed_http_host_entry_yields_no_host_name() {
         let patterns = ["*.example", ".example", "http://*", "*/", "*:80"];
         let malformed = ["a b", "a/;b/", "a:x", "/ui", "http://", "http:/kv"];
         for entry in patterns.into_iter().chain(malformed) {

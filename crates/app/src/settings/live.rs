@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_with_a_placeholder_is_in_the_help() {
+    fn a_live_setting_has_a_help_placeholder_exactly_if_it_has_a_serve_flag() {
         for definition in ALL {
             let has_flag = SERVE.flag(definition.name).is_some();
             assert_eq!(has_flag, definition.placeholder.is_some(), "{}", definition.name);

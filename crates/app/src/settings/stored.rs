@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn adding_a_backup_location_keeps_a_longer_cluster_wide_retention_but_no_shorter_one() {
+    fn adding_backup_to_keeps_a_stored_backup_keep_only_if_it_exceeds_the_startup_value() {
         let with_location = base(&[("backup-to", "/backups"), ("backup-keep", "48")]);
         for (value, expected) in [("500", Some("500")), ("2", None)] {
             let adopted = Stored::default().with("backup-keep", Some(value), &base(&[]));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_backups_to_keep_outlasts_a_time_without_backups() {
+    fn a_stored_backup_keep_value_survives_removing_and_restoring_backup_to() {
         let with_backups = base(&[("backup-to", "/b")]);
         let stored = Stored::default().with("backup-keep", Some("500"), &with_backups);
         let (meanwhile, warnings) = stored.still_holding(&base(&[]));

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_file_says_where_it_listens_for_each_protocol() {
+    fn the_cli_reads_the_address_for_each_protocol_from_the_config_file_of_a_node() {
         let text = "listen = '0.0.0.0:1'\nhttp-listen = '[::]:2'\npassword-file = 'p'";
         assert_eq!(taken(text, None, Protocol::Resp), ["addr=127.0.0.1:1", "password-file=p"]);
         assert_eq!(taken(text, None, Protocol::Http), ["addr=[::1]:2", "password-file=p"]);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cli_uses_the_node_certificate_only_for_mtls_and_its_name_only_at_its_address() {
+    fn the_cli_derives_its_tls_name_and_mtls_certificate_from_the_node_config_file() {
         let text = "listen = 'h:1'\nadvertise = 'kv:9'\ntls-cert = 'c'\ntls-key = 'k'";
         assert_eq!(taken(text, None, Protocol::Resp), ["addr=h:1", "tls=true", "tls-name=kv"]);
         let mutual = format!("{text}\ntls-client-ca = 'a'");

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ends_file_has_its_documented_format_and_detects_damage_or_a_rename() {
+    fn the_file_of_archive_end_points_has_a_fixed_format_and_detects_damage_or_renaming() {
         let ends = vec![RecoveryPoint { index: 1, at_ms: 2 }, RecoveryPoint { index: 3, at_ms: 4 }];
         let bytes = encode("a", &ends);
         let numbers = [1_u64, 2, 3, 4].map(u64::to_le_bytes).concat();

@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_step_of_dropindex_is_a_restore_target() {
+    fn only_the_first_log_entry_of_a_multi_step_ft_dropindex_is_a_restore_target() {
         for (position, is_target) in [("", true), ("position", false)] {
             let words = OwnedArgs::new(["FT.DROPINDEX", "x", "DD", "\0STEP", position]);
             let spec = command::spec(CommandId::FtDropindex);
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn logged_writes_that_may_span_several_raft_groups_are_classified() {
+    fn logged_writes_are_classified_as_broadcast_split_by_key_cache_or_single_group() {
         let shard = Scope::Shard { slots: 9 };
         let broadcast = |name, subject| Some(MultiGroupWrite::Broadcast(name, subject));
         let index = WriteScope::Index(b"x".into());

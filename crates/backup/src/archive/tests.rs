@@ -45,7 +45,7 @@ fn runs(destination: &dyn Destination) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn a_file_that_overlaps_others_closes_their_gap() {
+fn an_overlapping_archive_file_fills_the_gap_between_two_other_files() {
     let (_dir, place) = place(&[5, 45], &[(2, 10), (15, 18), (8, 20), (9, 20), (40, 50)]);
     let found = Vec::from_iter(spans(&place, "aa").unwrap().iter().map(|it| (it.from, it.to)));
     assert_eq!(found, [(point(5), point(20)), (point(45), point(50))]);
@@ -146,7 +146,7 @@ fn log_timestamps_ahead_of_the_wall_clock_are_detected_from_archive_or_backup() 
 }
 
 #[test]
-fn a_search_ignores_an_expired_unreadable_file_and_continues_after_any_other() {
+fn a_log_search_skips_expired_files_and_reports_each_other_unreadable_file() {
     let (_dir, place) = place(&[10], &[(2, 10), (11, 20), (21, 30)]);
     let groups = groups(&place, "aa").unwrap();
     let mut entries = Entries::since(&place, &groups[0], 0);
@@ -157,7 +157,7 @@ fn a_search_ignores_an_expired_unreadable_file_and_continues_after_any_other() {
 }
 
 #[test]
-fn a_damaged_ends_file_blocks_only_verification_and_a_restore_to_the_end() {
+fn a_damaged_file_of_end_points_fails_verify_and_restore_to_end_but_not_to_a_time() {
     let (dir, place, files) = real();
     let EntryRange { cluster, end, .. } = &files[1].0;
     let cluster = cluster.as_str();
@@ -199,7 +199,7 @@ fn a_watermark_is_ignored_while_its_archive_file_is_still_a_partial_upload() {
 }
 
 #[test]
-fn the_ends_file_of_an_earlier_release_counts_as_a_watermark() {
+fn the_archive_end_point_stored_by_an_earlier_release_is_read_as_the_watermark() {
     let (_dir, place) = place(&[5], &[(2, 10)]);
     ends::store(&place, ("aa", "n1"), &[RecoveryPoint { index: 31, at_ms: 0 }]).unwrap();
     assert_eq!(groups(&place, "aa").unwrap()[0].watermark, 31);
@@ -330,7 +330,7 @@ impl Destination for BrokenBucket {
 }
 
 #[test]
-fn a_backup_in_cold_storage_is_reported_only_when_it_is_needed_but_an_outage_at_once() {
+fn a_backup_in_cold_storage_fails_only_the_restore_but_a_timeout_fails_the_listing() {
     let cold = BrokenBucket(io::ErrorKind::PermissionDenied);
     assert_eq!(groups(&cold, "aa").unwrap().len(), 3);
     let needed = state_at(&cold, ("aa", Target::End), None, &mut |_| Ok(()), &mut |_| ());

@@ -49,7 +49,7 @@ fn the_last_key_encrypts_and_any_key_of_the_file_decrypts() {
 }
 
 #[test]
-fn with_a_key_a_file_that_is_not_encrypted_passes_only_on_request() {
+fn with_a_key_configured_an_unencrypted_file_is_rejected_unless_explicitly_allowed() {
     let keys = keys(&Keys::generate());
     assert_eq!(written(&Keys::default(), b"plain"), b"plain");
     assert_eq!(read(&Keys::default(), b"plain").unwrap(), b"plain");
@@ -119,7 +119,7 @@ fn a_read_error_is_not_reported_as_damage() {
 }
 
 #[test]
-fn the_start_of_the_content_needs_only_the_start_of_the_file() {
+fn the_start_of_an_encrypted_file_can_be_decrypted_without_the_rest() {
     let keys = keys(&Keys::generate());
     let mut file = written(&keys, &vec![0; 400_000]);
     file.truncate(stored_bytes_max(131_073).try_into().unwrap());

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn regular_cache_flushes_protect_few_backups_and_do_not_mask_a_smaller_key_loss() {
+    fn regular_cache_flushes_retain_few_extra_backups_and_do_not_mask_a_small_key_loss() {
         let kept = protected(150, |hour| Ok(census(hour / 3, 5000, if hour > 90 { 0 } else { 9 })));
         assert!(kept.len() <= 8 * LOSSES_MAX && kept.contains(&90), "{kept:?}");
     }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loss_of_a_small_database_is_protected_beside_a_large_queue_that_fills_and_drains() {
+    fn the_backup_before_key_loss_in_a_small_database_is_kept_despite_a_large_queue() {
         let kept = protected(150, |hour| {
             let databases = [(0, hour % 2 * 9000), (1, if hour > 90 { 4 } else { 10 })];
             Ok(BackupCounts { shards: vec![shard(1, &databases)], ..BackupCounts::default() })
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_fills_and_drains_keeps_few_backups_and_hides_no_larger_loss() {
+    fn a_fluctuating_queue_retains_few_extra_backups_and_does_not_mask_a_large_key_loss() {
         let kept = protected(150, |hour| Ok(plain(if hour == 51 { 999 } else { hour % 2 * 10 })));
         assert!(kept.len() == 4 * LOSSES_MAX && kept.contains(&51), "{kept:?}");
     }

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn months_without_backups_do_not_count() {
+    fn daily_and_weekly_retention_count_only_days_and_weeks_that_have_backups() {
         let left = run(USUAL, (0..20 * 24).chain([200 * 24]), |hour| hour);
         assert_eq!(left, [(13, 23), (16, 23), (17, 23), (18, 23), (19, 22), (19, 23), (200, 0)]);
     }

@@ -121,7 +121,7 @@ mod tests {
     };
 
     #[test]
-    fn only_the_latest_policies_of_current_members_extend_a_policy() {
+    fn retention_merges_only_the_latest_policy_of_each_current_cluster_member() {
         let dir = tempfile::tempdir().unwrap();
         let place = Directory::new(dir.path());
         let long =

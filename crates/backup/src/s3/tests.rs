@@ -82,7 +82,7 @@ fn a_listing_reads_all_pages_and_retries_a_busy_server() {
 }
 
 #[test]
-fn a_copy_that_fails_or_breaks_after_its_status_is_repeated() {
+fn an_s3_copy_is_retried_if_its_200_response_has_an_error_or_a_blank_body() {
     let answers = [(200, &*error("InternalError")), (200, "  "), (403, &error("AccessDenied"))];
     let (bucket, server) = answering(&answers);
     let error = bucket.rename(&File { name: "a".to_owned(), bytes: 1 }, "b").unwrap_err();
@@ -129,7 +129,7 @@ fn the_retry_duration_depends_on_the_error_and_the_request() {
 }
 
 #[test]
-fn content_has_a_checksum_and_only_new_objects_ask_for_encryption() {
+fn uploads_send_content_md5_and_only_requests_that_create_objects_send_sse_headers() {
     let encryption = Encryption::new(None, Some("alias/k")).unwrap();
     let (damaged, done, one) = (error("BadDigest"), (200, "<R/>"), (200, "x"));
     let answers = [(400, &*damaged), done, BEGUN, PART, PART, done, done, one, done];

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_member_of_the_last_backup_goes_first_unless_it_leads_or_has_failed() {
+    fn the_member_that_made_the_last_backup_goes_first_unless_it_is_leader_or_failed() {
         assert_eq!(waits(&made_by("n3", 0)), [6, 3, 0]);
         assert_eq!(waits(&made_by("n1", 0)), [6, 3, 3]);
         let failure = Some(Failure { by: "n3".to_owned(), ..Failure::default() });
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn after_several_failures_each_member_gets_a_turn_and_the_pause_has_a_limit() {
+    fn repeated_backup_failures_rotate_the_first_member_and_back_off_up_to_a_limit() {
         let after = |failures_in_a_row| waits(&History { failures_in_a_row, ..made_by("n3", 0) });
         assert_eq!([after(2), after(3), after(4)], [[7, 7, 4], [8, 11, 11], [19, 16, 19]]);
         assert_eq!(after(u64::MAX), [300, 303, 303]);

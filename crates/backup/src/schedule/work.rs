@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_not_adopted_and_does_not_displace_another() {
+    fn a_damaged_pending_backup_is_not_recorded_as_a_success_and_no_backup_is_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let plan = Plan {
             destination: Arc::new(Directory::new(dir.path())),

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_and_hidden_users_are_never_disabled() {
+    fn doctor_never_advises_disabling_the_default_user_root_or_a_redacted_user() {
         for label in ["default", "root", REDACTED] {
             assert!(!advice(&user(label, 0, 0, 0)).contains("user change"), "{label}");
         }

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_policy_the_doctor_says_what_one_would_prevent() {
+    fn without_a_member_policy_doctor_reports_zone_imbalance_and_replaceable_voters() {
         assert_eq!(found("", &["zone=a", "zone=b", "zone=c", "voter=0"]), [""; 0]);
         assert_eq!(found("", &["zone=a", "zone=b", "zone=a"]), ["2 of 3 voters are in a"]);
         let even = found("", &["lag=0", "lag=0", "alive=0", "lag=0"]);

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_its_own_master_name_and_cluster_mode_is_reported() {
+    fn doctor_reports_members_that_disagree_on_master_name_or_cluster_mode() {
         let [n1, n2] = ["n1", "n2"].map(|id| report(id, "standalone", "quorate"));
         assert_eq!(findings(&[&n1, &n2]), []);
         let all = findings(&[&n1, &n2, &report("n3", "cluster", "mymaster")]);

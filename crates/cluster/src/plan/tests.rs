@@ -88,7 +88,7 @@ fn check(visibility: Visibility, lines: &[&str]) -> Summary {
 }
 
 #[test]
-fn typical_applications_get_their_natural_prefixes_and_the_busiest_comes_first() {
+fn the_plan_proposes_one_split_per_application_prefix_with_the_busiest_first() {
     assert_eq!(
         plan(&["GET a:1", "GET b:1", "GET b:2"]),
         "quorate shard split --prefix b:, quorate shard split --prefix a:"
@@ -155,7 +155,7 @@ fn the_planned_shard_count_is_limited_by_cpu_cores_and_by_the_request_rate() {
 }
 
 #[test]
-fn the_summary_of_version_0_5_is_readable() {
+fn a_traffic_summary_from_version_0_5_without_a_core_count_is_parsed() {
     let sent = r#"{"rows":[],"has_overflowed":false,"broken":{},"callers":{},"reordered":null}"#;
     assert_eq!(serde_json::from_str::<Summary>(sent).unwrap().cores, None);
 }
@@ -180,14 +180,14 @@ fn prefixes_stay_in_one_shard_only_if_a_request_needs_them_together() {
 }
 
 #[test]
-fn a_cache_is_spread_only_if_its_requests_permit_that() {
+fn the_plan_spreads_a_cache_prefix_over_shards_despite_mset_but_not_with_rename() {
     let django = "MSET cache:1:a 1 cache:1:b 2; EXPIRE cache:1:a 9";
     assert_eq!(plan(&[django]), "quorate shard grow 4 --prefix cache:");
     assert_eq!(plan(&[django, "RENAME cache:a cache:b"]), "quorate shard split --prefix cache:");
 }
 
 #[test]
-fn keys_that_are_already_spread_get_no_command() {
+fn the_plan_proposes_no_split_for_keys_that_are_already_sharded_by_slot() {
     assert_eq!(
         plan_for(&ShardMap::even(2), SplitThresholds::ANY, &["GET a:1", "2/GET a"]),
         "quorate shard split --database 2"

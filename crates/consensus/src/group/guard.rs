@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_may_have_lost_an_entry_votes_only_for_logs_that_reach_it() {
+    fn a_member_that_may_have_lost_an_entry_refuses_votes_to_candidates_behind_it() {
         let guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(3) }));
         assert!(!guard.lets_in(&request(3, 9), StateRole::Follower, LATER));
         assert!(guard.lets_in(&request(3, 10), StateRole::Follower, LATER));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn after_all_voters_report_the_longest_log_gets_the_vote_despite_a_possible_loss() {
+    fn a_member_that_may_have_lost_an_entry_votes_for_the_longest_log_once_all_report() {
         let mut guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(4) }));
         guard.may_lead = true;
         let (own, others) = ((Term(3), Index(9)), [NodeId(2), NodeId(3)]);

@@ -79,7 +79,7 @@ fn replay_nothing(group: &mut Group) {
 }
 
 #[test]
-fn a_member_asks_for_votes_one_timeout_after_its_process_began_and_not_after_its_replay() {
+fn the_first_election_timeout_counts_from_process_start_not_from_the_end_of_replay() {
     let pace = Pace::default();
     let mut waits = Vec::new();
     for seed in 0..40 {
@@ -287,7 +287,7 @@ fn persist_all(group: &mut Group) {
 }
 
 #[test]
-fn the_leaders_own_write_is_urgent_once_a_follower_has_acknowledged_the_entry() {
+fn the_leaders_disk_write_becomes_urgent_once_a_follower_has_acknowledged_the_entry() {
     let mut group = elected();
     persist_all(&mut group);
     acknowledge_all(&mut group, 2);
@@ -344,7 +344,7 @@ fn log_compaction_never_removes_unapplied_entries() {
 }
 
 #[test]
-fn old_entries_are_read_only_for_a_follower_whose_link_has_space() {
+fn old_entries_are_read_from_disk_only_for_a_follower_with_send_buffer_space() {
     let group = &mut started(1, Duration::ZERO);
     replay(group);
     let raft = &mut group.raw.raft;

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_frame_are_fixed() {
+    fn a_frame_has_a_stable_encoding() {
         let mut out = Vec::new();
         assert!(put(&mut out, FrameKind::Node, |out| out.extend_from_slice(b"hi")));
         let sum = crc32c::crc32c(b"\x04hi").to_le_bytes();
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_a_later_version_are_left_out() {
+    fn the_decoder_skips_frames_of_an_unknown_kind() {
         let mut out = Vec::new();
         let future = b"\x2aof a kind to come";
         out.extend_from_slice(&17_u32.to_le_bytes());

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_and_a_welcome_come_back_as_they_were_said() {
+    fn the_handshake_hello_and_acceptance_messages_round_trip() {
         let nonce = Nonce::of(hello().info.run, [1, 2, 3, 4]);
         assert_eq!(Hello::decode(hello().encode(&nonce).into()), Ok((hello(), nonce)));
         let welcome = HandshakeAcceptance { info: hello().info, wall_ms: 123_456 };

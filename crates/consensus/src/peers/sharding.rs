@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_member_of_a_shard_speaks_only_to_that_shard_of_its_own_cluster() {
+    fn a_shard_replica_accepts_only_peers_of_the_same_shard_and_cluster() {
         assert_eq!(shard(1, 9).mismatch(shard(1, 9)), None);
         for other in [
             shard(2, 9),

@@ -166,7 +166,7 @@ async fn relay(tasks: Arc<dyn Tasks>, host: Host, change: fn(&mut [Vec<u8>; 2]))
 }
 
 #[test]
-fn two_members_encrypt_as_soon_as_both_can() {
+fn a_peer_connection_is_encrypted_only_if_both_nodes_support_encryption() {
     for (dialler, acceptor, is_encrypted) in [
         (encrypting(1), encrypting(1), true),
         (encrypting(1), plain(), false),
@@ -329,7 +329,7 @@ fn members_stay_connected_while_their_passwords_differ() {
 }
 
 #[test]
-fn a_handshake_with_a_password_shows_no_id_of_a_data_directory() {
+fn a_password_handshake_does_not_reveal_the_data_directory_id_of_either_node() {
     fn check(said: &mut [Vec<u8>; 2]) {
         let (hello, _) = Hello::decode(said[0].clone().into()).unwrap();
         assert!(hello.info.instance != 1 && hello.to_instance != 9, "{hello:?}");

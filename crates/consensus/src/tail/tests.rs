@@ -54,7 +54,7 @@ fn a_restart_loads_only_the_newest_entries_that_fit_the_memory_limit() {
 }
 
 #[test]
-fn entries_known_to_be_committed_are_not_loaded() {
+fn only_uncommitted_entries_are_loaded_into_the_log_cache() {
     let mut tail = tail(0);
     tail.load(Index(LAST)).unwrap();
     assert_eq!((tail.bytes, tail.last()), (0, LAST));
@@ -64,7 +64,7 @@ fn entries_known_to_be_committed_are_not_loaded() {
 
 /// Reads as raft-rs does: from the first unapplied entry, a limited number of bytes at a time.
 #[test]
-fn all_entries_come_in_order_for_applying() {
+fn entries_are_returned_in_order_from_disk_and_then_from_the_log_cache() {
     let mut tail = tail(7);
     tail.load(Index(20)).unwrap();
     let mut seen = Vec::new();

@@ -29,7 +29,7 @@ fn column(path: &Path, field: &str) -> Vec<Value> {
 }
 
 #[test]
-fn full_files_are_renamed_and_the_oldest_goes() {
+fn rotation_renames_full_audit_files_and_deletes_the_oldest() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(AuditLog { file_bytes: 1, old_files: 2, ..AuditLog::new(dir.path().join("a")) });
     for action in ["one", "two", "three", "four"] {
@@ -41,7 +41,7 @@ fn full_files_are_renamed_and_the_oldest_goes() {
 }
 
 #[test]
-fn lines_wait_while_the_directory_is_gone() {
+fn audit_records_are_buffered_until_a_deleted_log_directory_is_recreated() {
     let dir = tempfile::tempdir().unwrap();
     let logs = dir.path().join("logs");
     fs::create_dir_all(&logs).unwrap();
@@ -66,7 +66,7 @@ fn an_abandoned_request_is_logged_as_unknown_even_after_a_truncated_line() {
 }
 
 #[test]
-fn a_full_queue_drops_writes_first_and_refuses_administration_last() {
+fn a_filling_audit_queue_drops_write_records_before_it_refuses_admin_requests() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a");
     let log = open(AuditLog::new(&path));
@@ -91,7 +91,7 @@ fn a_full_queue_drops_writes_first_and_refuses_administration_last() {
 }
 
 #[test]
-fn a_flood_of_failed_logins_is_thinned_out_and_hides_no_denial() {
+fn failed_login_records_are_rate_limited_separately_from_permission_denials() {
     let mut queue = Queue::default();
     let mut taken = |subject, seconds| {
         let mut count = 0;

@@ -24,7 +24,7 @@ fn a_key_is_readable_until_it_is_deleted() {
 }
 
 #[test]
-fn a_swap_happens_only_when_the_key_is_as_expected() {
+fn compare_and_swap_writes_only_if_the_key_is_in_the_expected_state() {
     run(async {
         let node = alone().await;
         let store = node.store();
@@ -49,7 +49,7 @@ fn a_swap_happens_only_when_the_key_is_as_expected() {
 }
 
 #[test]
-fn a_swap_by_value_is_never_lost_between_many_threads() {
+fn concurrent_compare_and_swaps_by_value_lose_no_update() {
     const THREADS: usize = 4;
     const EACH: usize = 25;
     let node = crate::Builder::new("n1").in_memory().start_blocking().unwrap();
@@ -79,7 +79,7 @@ fn a_swap_by_value_is_never_lost_between_many_threads() {
 }
 
 #[test]
-fn a_key_goes_away_when_its_time_has_come() {
+fn a_key_expires_after_its_ttl() {
     run(async {
         let node = alone().await;
         let store = node.store();
@@ -180,7 +180,7 @@ fn a_transaction_aborts_if_a_watched_key_was_created_and_deleted() {
 }
 
 #[test]
-fn databases_and_consistencies_are_chosen_per_handle() {
+fn each_store_handle_selects_its_own_database_and_read_consistency() {
     run(async {
         let node = alone().await;
         let store = node.store();

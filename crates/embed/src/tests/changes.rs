@@ -76,14 +76,14 @@ fn not_applied() -> AdminResult {
 }
 
 #[test]
-fn a_change_that_was_not_applied_is_retried_until_it_succeeds() {
+fn an_admin_request_that_was_not_applied_is_retried_until_it_succeeds() {
     let full = Err(quorate_api::Error::Overloaded { reason: "full".into() });
     let (answer, asked) = told([not_applied(), full, not_applied(), Ok(AdminReply::Done)], LONG);
     assert_eq!((answer, asked), (Ok(AdminReply::Done), 4));
 }
 
 #[test]
-fn a_rejected_change_or_one_with_an_unknown_outcome_is_not_retried() {
+fn an_admin_request_is_not_retried_after_a_rejection_or_an_unknown_outcome() {
     let doubt = Err(quorate_api::Error::unknown("the answer was lost"));
     let (answer, asked) = told([not_applied(), doubt], LONG);
     assert_eq!((answer, asked), (Err(Error::unknown("the answer was lost")), 2));

@@ -8,7 +8,7 @@ use crate::testkit::Cluster;
 use crate::{ErrorKind, Reply};
 
 #[test]
-fn a_minority_that_is_cut_off_answers_nothing_that_may_be_old() {
+fn a_leader_partitioned_from_the_majority_serves_no_stale_read() {
     run(async {
         let cluster = Cluster::start(3).await.unwrap();
         let leader = cluster.leader().await.unwrap();
@@ -63,7 +63,7 @@ fn all_nodes_die_and_everything_acknowledged_comes_back() {
 }
 
 #[test]
-fn a_leader_that_is_shut_down_hands_over() {
+fn after_the_leader_shuts_down_a_new_leader_accepts_writes() {
     run(async {
         let mut cluster = Cluster::start(3).await.unwrap();
         let leader = cluster.leader().await.unwrap();

@@ -35,7 +35,7 @@ fn invalid_calls_are_rejected_without_appending_to_the_log() {
 }
 
 #[test]
-fn what_the_cluster_refuses_is_rejected_and_changes_nothing() {
+fn invalid_operations_fail_with_the_rejected_error_kind_and_change_no_data() {
     run(async {
         let node = alone().await;
         let store = node.store();
@@ -115,7 +115,7 @@ fn wait_until_times_out_if_its_condition_never_holds() {
 }
 
 #[test]
-fn a_node_that_can_not_start_says_why_and_leaves_nothing() {
+fn a_failed_start_reports_its_cause_and_leaves_the_data_directory_usable() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
         let builder = |name: &str| Builder::new(name).data_dir(dir.path().join("n"));

@@ -7,7 +7,7 @@ use super::{LONG, alone, run, stable_leader, time_limit};
 use crate::{Builder, Engine, MemoryDisk, Network, OpenError};
 
 #[test]
-fn a_directory_resumes_after_a_shutdown_and_after_a_crash() {
+fn a_node_recovers_from_its_data_directory_after_a_shutdown_and_after_a_crash() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
         let builder = || Builder::new("n1").data_dir(dir.path());
@@ -69,7 +69,7 @@ fn memory_stays_bounded_however_much_is_written() {
 }
 
 #[test]
-fn a_node_with_a_port_speaks_to_redis_clients_and_to_handles() {
+fn a_redis_client_reads_a_value_written_through_the_embedded_api() {
     let node =
         Builder::new("n1").in_memory().listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
     node.store().set("k", "from the handle").unwrap();
@@ -83,7 +83,7 @@ fn a_node_with_a_port_speaks_to_redis_clients_and_to_handles() {
 }
 
 #[test]
-fn an_event_reader_gets_a_reply_before_any_event_and_then_the_first_event() {
+fn the_http_event_stream_opens_before_any_event_and_then_reports_a_new_member() {
     let n1 =
         Builder::new("n1").in_memory().listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
     let addr = n1.as_async().addrs()[0].clone();
@@ -258,7 +258,7 @@ fn a_disk_engine_node_with_an_in_memory_peer_recovers_more_data_than_its_cache()
 }
 
 #[test]
-fn an_engine_on_disk_needs_a_directory_that_is_its_own() {
+fn the_disk_engine_rejects_in_memory_storage_and_a_memory_engine_directory() {
     run(async {
         let nowhere =
             Builder::new("n1").in_memory().engine(Engine::disk()).start().await.unwrap_err();

@@ -80,7 +80,7 @@ fn replace_member_replaces_a_voter_with_an_existing_learner() {
 }
 
 #[test]
-fn an_empty_node_replaces_the_member_of_its_name_on_request_or_automatically() {
+fn an_empty_node_replaces_its_old_membership_via_replace_lost_or_replace_member() {
     run(async {
         let network = Network::new();
         let n1 = first_node(&network).await;
@@ -122,7 +122,7 @@ fn an_existing_voter_is_rejected_as_a_replacement_or_as_a_new_learner() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "what is tested is how long a call takes")]
-fn a_call_about_members_ends_with_its_timeout() {
+fn transfer_leadership_without_a_majority_fails_at_the_callers_timeout() {
     run(async {
         let mut cluster = Cluster::start(3).await.unwrap();
         let leader = cluster.leader().await.unwrap();

@@ -96,7 +96,7 @@ fn a_write_with_an_idempotency_key_takes_effect_once_across_all_nodes() {
 }
 
 #[test]
-fn a_repeated_swap_gets_the_first_ones_answer() {
+fn compare_and_swap_by_revision_with_a_reused_idempotency_key_repeats_its_result() {
     run(async {
         let cluster = Cluster::start(1).await.unwrap();
         let store = cluster.store("n1");
@@ -109,7 +109,7 @@ fn a_repeated_swap_gets_the_first_ones_answer() {
 }
 
 #[test]
-fn a_repeated_swap_by_value_gets_the_first_ones_answer() {
+fn compare_and_swap_by_value_with_a_reused_idempotency_key_repeats_its_result() {
     run(async {
         let cluster = Cluster::start(1).await.unwrap();
         let store = cluster.store("n1");

@@ -36,7 +36,7 @@ fn a_reply_conversion_error_says_that_the_command_was_executed() {
 }
 
 #[test]
-fn a_value_that_does_not_fit_is_not_converted() {
+fn converting_a_reply_fails_if_the_requested_type_cannot_represent_the_value() {
     assert_eq!(u64::from_reply(&Reply::Int(-1)), None);
     assert_eq!(i64::from_reply(&Reply::bulk(b"1.5")), None);
     assert_eq!(i64::from_reply(&Reply::Nil), None);

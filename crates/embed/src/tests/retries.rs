@@ -287,7 +287,7 @@ fn an_unknown_outcome_is_reported_although_a_later_attempt_was_not_applied() {
 }
 
 #[test]
-fn a_lock_is_retried_four_times_for_a_network_client_and_until_the_timeout_in_the_library() {
+fn acquiring_a_lock_gets_four_attempts_remotely_and_the_whole_timeout_in_process() {
     let failures = vec![Error::not_applied("no leader is known"); 6];
     for (request, expected) in [(Request::HttpLock, 4), (Request::EtcdLock, 4), (Request::Lock, 7)]
     {

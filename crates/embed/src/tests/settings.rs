@@ -21,7 +21,7 @@ fn a_node_stores_its_data_only_in_memory_if_that_was_chosen() {
 }
 
 #[test]
-fn the_default_memory_limit_is_that_of_the_binary() {
+fn an_embedded_node_has_the_same_default_memory_limit_as_the_server() {
     let limit = |builder: Builder| builder.in_memory().plan().unwrap().config.node.max_memory_bytes;
     let expected = quorate_env::real::memory::default_limit();
     assert!(limit(Builder::new("n1")).abs_diff(expected) < 1 << 20);

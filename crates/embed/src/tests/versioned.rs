@@ -101,7 +101,7 @@ fn a_lock_holder_without_a_majority_is_notified_before_another_gets_the_lock() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test measures how long a call retries")]
-fn a_waiter_retries_without_a_leader_until_the_timeout_of_its_handle() {
+fn a_lock_waiter_on_a_partitioned_node_keeps_retrying_until_its_timeout() {
     run(async {
         let cluster = Cluster::start(3).await.unwrap();
         let keys = |name, timeout| cluster.store(name).timeout(timeout).versioned();
@@ -170,7 +170,7 @@ fn a_try_lock_that_times_out_leaves_no_key() {
 }
 
 #[test]
-fn a_slow_observer_sees_every_leader() {
+fn a_slow_election_observer_sees_every_change_of_the_elected_leader() {
     run(async {
         let node = alone().await;
         let keys = node.versioned();
@@ -190,7 +190,7 @@ fn a_slow_observer_sees_every_leader() {
 }
 
 #[test]
-fn a_lock_has_one_holder_and_growing_tokens_while_the_leader_dies() {
+fn a_lock_stays_exclusive_with_rising_fencing_tokens_when_the_raft_leader_dies() {
     let mut cluster = run(Cluster::start_with(3, stable_leader)).unwrap();
     assert_eq!(run(cluster.leader()).unwrap(), "n1");
     let (is_held, highest) = (AtomicBool::new(false), AtomicI64::new(0));

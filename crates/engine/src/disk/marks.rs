@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_or_clearing_a_key_mark_takes_effect_when_the_batch_ends() {
+    fn a_key_presence_mark_is_set_or_cleared_only_when_the_write_batch_ends() {
         let mut keys = PresenceTable::new(64 * 1024);
         keys.change(&key(1));
         keys.mark(&key(1));
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_stay_within_capacity_and_favour_rewritten_keys() {
+    fn a_full_key_presence_table_keeps_the_marks_of_frequently_rewritten_keys() {
         // Enough for 12,288 keys.
         let mut keys = PresenceTable::new(128 * 1024);
         let known = |keys: &PresenceTable, all: std::ops::Range<u32>| {
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tiny_table_forgets_marks_but_never_invents_them() {
+    fn a_tiny_key_presence_table_evicts_keys_but_has_no_false_positives() {
         let mut keys = PresenceTable::new(1);
         mark(&mut keys, 0..100);
         assert_eq!((0..200).filter(|n| has(&keys, &key(*n))).count(), 12);

@@ -116,7 +116,7 @@ fn sealed(dir: &Path) -> (Box<dyn Engine>, Model) {
 }
 
 #[test]
-fn keys_longer_than_the_tree_takes_keep_their_order() {
+fn keys_over_the_lsm_tree_length_limit_stay_sorted() {
     let dir = tempfile::tempdir().unwrap();
     let engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
     let mut both = MirrorEngine::new(engine, MemoryEngine::new());

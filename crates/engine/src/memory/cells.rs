@@ -426,7 +426,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cells_hold_what_a_sorted_list_holds(
+        fn packed_records_match_a_sorted_list_model_after_random_operations(
             steps in prop::collection::vec((key(), 0..100_u8, 0..4_u8), 0..120),
         ) {
             let (mut cells, mut model) = (PackedRecords::new(), Model::new());
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_in_any_byte_of_any_length_is_seen() {
+    fn slice_equality_detects_a_differing_byte_at_any_position_and_length() {
         for len in 0..40 {
             let one = vec![1; len];
             assert!(is_same(&one, &one));

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_slot_is_found_among_equal_and_neighbouring_prints() {
+    fn a_fingerprint_search_finds_every_slot_among_equal_or_similar_fingerprints() {
         for others in [0, 1, 2, 127, 128, 254, 255] {
             for print in 0..=255 {
                 for at in 0..LEAF_MAX {

@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn inserting_separators_one_by_one_gives_the_same_heads_as_setting_them_at_once() {
+    fn inserting_separators_one_by_one_gives_the_same_key_prefixes_as_a_bulk_build() {
         let keys = keys();
         for stride in 1..=20 {
             let mut order = Vec::from_iter(0..keys.len());
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rank_is_right_where_most_heads_are_equal() {
+    fn a_prefix_search_finds_the_right_position_when_most_keys_share_a_prefix() {
         let spaces = ["1:a", "2:the same for many:", "2:the same for many:and more:", "3:b"];
         let mut keys = Vec::new();
         for space in spaces {
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rank_is_right_among_keys_that_differ_in_the_zeros_they_end_with() {
+    fn a_prefix_search_distinguishes_keys_that_differ_only_in_trailing_zero_bytes() {
         let keys: Vec<Vec<u8>> =
             (0..70).map(|zeros| [b"k".to_vec(), vec![0; zeros]].concat()).collect();
         ranks_are_those_of_comparing_whole_keys(&keys);

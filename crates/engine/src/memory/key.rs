@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_compare_as_their_bytes_do() {
+    fn a_search_key_compares_with_stored_keys_in_byte_order() {
         for a in samples() {
             for b in samples() {
                 let (probe, key) = (SearchKey::new(&a), Key::new(&b));
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_give_their_bytes_back() {
+    fn a_key_round_trips_and_uses_the_heap_only_above_the_inline_limit() {
         for a in samples() {
             assert_eq!(Key::new(&a).as_slice(), a);
             assert_eq!(Key::new(&a).heap_len().is_some(), a.len() > INLINE_BYTES_MAX);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_separator_is_above_the_left_and_not_above_the_right() {
+    fn a_separator_sorts_after_the_left_key_and_at_or_before_the_right_key() {
         for a in samples() {
             for b in samples().into_iter().filter(|b| a < *b) {
                 let separator = Key::between(&a, &b);

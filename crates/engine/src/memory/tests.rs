@@ -230,7 +230,7 @@ fn a_tree_shrinks_as_its_records_go() {
 }
 
 #[test]
-fn deletes_in_key_order_keep_the_shape_from_either_end() {
+fn ascending_and_descending_deletes_preserve_the_b_tree_invariants() {
     for descending in [false, true] {
         let mut tree = filled(20_000, |n| n);
         let mut keys: Vec<Vec<u8>> = (0..20_000).map(key).collect();
@@ -312,7 +312,7 @@ fn memory_falls_step_by_step_after_a_reset() {
 }
 
 #[test]
-fn a_new_engine_frees_the_garbage_of_its_predecessor() {
+fn a_new_engine_frees_the_records_of_a_dropped_engine_once_no_view_holds_them() {
     let mut old = MemoryEngine::new();
     for n in 0..1_000_u32 {
         old.put(&n.to_be_bytes(), Bytes::from(vec![1; 1_000])).unwrap();
@@ -373,7 +373,7 @@ fn a_value_of_the_same_length_is_overwritten_in_place_unless_it_is_shared() {
 }
 
 #[test]
-fn a_read_only_copy_and_its_views_show_the_state_from_before_a_batch_that_another_thread_writes() {
+fn a_read_only_copy_and_its_views_do_not_see_concurrent_writes() {
     let mut engine = MemoryEngine::new();
     engine.put(b"k", Bytes::from_static(b"old")).unwrap();
     engine.write(1).unwrap();

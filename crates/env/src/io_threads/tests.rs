@@ -46,7 +46,7 @@ fn data_larger_than_the_queues_arrives_in_order_in_both_directions_before_eof() 
 }
 
 #[test]
-fn a_shutdown_without_output_does_not_wait_for_the_thread() {
+fn a_socket_shutdown_with_no_pending_output_does_not_wait_for_the_io_thread() {
     with_connection(|_, threads, (mut server, mut client)| async move {
         let polled = Pin::new(&mut server).poll_shutdown(&mut Context::from_waker(Waker::noop()));
         assert!(matches!(polled, Poll::Ready(Ok(()))));

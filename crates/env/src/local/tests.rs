@@ -33,7 +33,7 @@ fn the_memory_disk_keeps_the_contract() {
 }
 
 #[test]
-fn a_clone_is_the_same_disk_and_outlives_the_first() {
+fn a_cloned_memory_disk_shares_its_files_and_outlives_the_original() {
     let disk = MemoryDisk::new();
     let clone = disk.clone();
     drop(disk.open(Path::new("file"), OpenMode::CreateNew).unwrap());

@@ -51,7 +51,7 @@ fn redis_commands_with_arguments_do_not_wait_for_their_line_to_end() {
 }
 
 #[test]
-fn a_line_that_is_not_whole_yet_is_waited_for() {
+fn protocol_detection_waits_for_the_end_of_an_http_request_line() {
     for line in [&b"GET /some/where HTTP/1.1\r\n"[..], b"put /some/where HTTP/1.1\r\n", HTTP2_LINE]
     {
         for end in 0..line.len() {
@@ -74,7 +74,7 @@ fn an_overlong_first_line_is_detected_as_http_only_if_it_starts_like_http() {
 }
 
 #[test]
-fn a_peer_is_known_by_its_magic_alone() {
+fn the_peer_protocol_is_detected_by_its_magic_bytes_alone() {
     for end in 0..8 {
         assert_eq!(decide(&PEER_MAGIC[..end]), None);
     }
@@ -155,7 +155,7 @@ fn sniffed(pieces: &[&[u8]], step: usize) -> io::Result<(Protocol, Vec<u8>)> {
 }
 
 #[test]
-fn bytes_that_come_one_by_one_are_given_back_in_order() {
+fn bytes_consumed_one_by_one_for_protocol_detection_are_replayed_in_order() {
     for (text, protocol) in [
         (&b"GET /x HTTP/1.1\r\nHost: a\r\n\r\n"[..], Protocol::Http),
         (b"GET foo\r\nGET bar\r\n", Protocol::Resp),

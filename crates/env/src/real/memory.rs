@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_limit_up_the_tree_counts() {
+    fn the_limit_of_a_parent_cgroup_applies_to_an_unlimited_child() {
         let root = root(&[
             MEMINFO,
             ("proc/self/cgroup", "0::/a/b\n"),

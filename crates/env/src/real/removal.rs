@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_another_name_is_not_truncated() {
+    fn removing_a_hard_or_symbolic_link_does_not_truncate_the_linked_file() {
         let (dir, path) = large_file();
         let (hard, symbolic) = (dir.path().join("hard"), dir.path().join("symbolic"));
         fs::hard_link(&path, &hard).unwrap();

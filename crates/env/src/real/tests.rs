@@ -192,7 +192,7 @@ fn a_port_has_one_listener_and_can_be_rebound_immediately_after_closing() {
 }
 
 #[test]
-fn a_rejected_file_limit_falls_back_to_a_lower_one_but_never_decreases() {
+fn raising_the_open_file_limit_falls_back_to_a_smaller_increase_but_never_lowers_it() {
     use super::net::raise_limit;
     let like_macos = |files| files <= 10_240;
     assert_eq!(raise_limit(256, 30_000, |_| true), 30_000);

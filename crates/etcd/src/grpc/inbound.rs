@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_authority_is_replaced_however_the_bytes_are_cut() {
+    fn only_the_http2_authority_header_is_rewritten_however_the_input_is_split() {
         let long = [&b"\x7f\x49"[..], &[b'/'; 200]].concat();
         for sent in [frames(b"\x0ahttp://a:1"), frames(b"\x81\x1f"), frames(&long)] {
             for size in 1..sent.len() {

@@ -35,7 +35,7 @@ fn a_message_is_measured_without_being_written() {
 }
 
 #[test]
-fn filters_are_read_packed_by_name_and_by_number() {
+fn watch_filters_decode_from_packed_protobuf_and_from_json_names_or_numbers() {
     let packed: WatchRequest =
         Format::Protobuf.decode(b"\n\t\n\x01k*\x02\x00\x010\x01"[..].into()).unwrap();
     assert_eq!(packed.create_request.as_ref().unwrap().filters, [Filter::NOPUT, Filter::NODELETE]);
@@ -61,7 +61,7 @@ fn a_truncated_transaction_decodes_only_at_a_field_boundary() {
 }
 
 #[test]
-fn operations_are_counted_before_they_take_memory() {
+fn decoding_rejects_a_transaction_with_too_many_operations() {
     let empty = |count| Format::Protobuf.decode_txn(b"\x12\0".repeat(count).into(), LIMITS);
     assert_eq!(empty(LIMITS.total()).unwrap().success.len(), LIMITS.total());
     assert!(empty(LIMITS.total() + 1).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_split_between_its_characters() {
+    fn long_text_is_split_only_at_utf_8_character_boundaries() {
         for shift in 0..4 {
             let text = "a".repeat(shift) + &"\u{1f600}".repeat(PIECE_BYTES);
             let pieces = pieces_of_text(text.as_bytes()).map(|it| str::from_utf8(it).unwrap());

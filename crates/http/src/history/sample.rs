@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quarter_of_an_hour_is_kept_in_the_order_of_the_wall_clock() {
+    fn the_last_900_samples_are_kept_and_stay_ordered_if_the_clock_jumps_back() {
         let (mut samples, none) = (Samples::default(), Figures::default());
         let second = SampleInterval { before: &none, now: &none, length: Duration::from_secs(1) };
         let times = |samples: &Samples| Vec::from_iter(samples.after(0).iter().map(|it| it.at_ms));

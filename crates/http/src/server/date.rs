@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_date_follows_the_clock_in_both_directions() {
+    fn the_cached_date_header_follows_the_clock_forwards_and_backwards() {
         let date = DateHeader::default();
         for (wall_ms, second) in [(1000, "01"), (1999, "01"), (2000, "02"), (999, "00")] {
             assert_eq!(date.at(wall_ms).unwrap(), format!("Thu, 01 Jan 1970 00:00:{second} GMT"));

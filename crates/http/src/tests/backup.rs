@@ -6,7 +6,7 @@ use quorate_api::{Consistency, Error};
 use super::world::Fixture;
 
 #[test]
-fn the_pieces_of_a_backup_are_one_body() {
+fn backup_chunks_are_concatenated_into_one_response_body() {
     let mut world = Fixture::new();
     world.node.backup = vec![Ok(Bytes::from_static(b"QUOR")), Ok(Bytes::from_static(b"BKUP"))];
     let got = world.get("GET /v1/backup?consistency=stale");

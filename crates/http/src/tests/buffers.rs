@@ -86,7 +86,7 @@ fn a_client_that_stops_sending_or_reading_is_evicted_when_others_need_its_memory
 }
 
 #[test]
-fn a_write_stays_charged_while_it_waits_and_is_withdrawn_when_its_client_closes() {
+fn a_pending_write_holds_its_buffer_memory_until_a_client_disconnect_cancels_it() {
     let (mut world, pool, hands) = small_world();
     world.node.hangs = true;
     world.talk(async |mut stream| {

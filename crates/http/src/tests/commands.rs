@@ -53,7 +53,7 @@ fn a_reply_over_the_memory_limit_becomes_an_error_and_later_replies_are_kept() {
 }
 
 #[test]
-fn a_connection_that_ends_leaves_the_unanswered_commands_unknown() {
+fn commands_unanswered_when_the_node_connection_closes_have_an_unknown_outcome() {
     let found =
         answer(&json!({"commands": vec![["PING"]; 3]}), ":1\r\n*2\r\n:1\r\n$5\r\nab").json();
     let [first, cut, missing] = &found["replies"].as_array().unwrap()[..] else {
@@ -72,7 +72,7 @@ fn a_connection_that_ends_leaves_the_unanswered_commands_unknown() {
 }
 
 #[test]
-fn a_large_write_and_its_large_reply_pass_through_a_full_pool() {
+fn getset_succeeds_with_a_value_and_reply_larger_than_the_buffer_limit() {
     let value = "v".repeat(2 * LIMIT_BYTES);
     let reply = format!("${}\r\n{value}\r\n", value.len());
     let found = answer(&json!({"commands": [["GETSET", "k", value]]}), &reply).json();

@@ -85,7 +85,7 @@ fn script_that_shows(content: Content) -> Option<(&'static str, &'static str)> {
 }
 
 #[test]
-fn the_dashboard_shows_each_kind_of_content_or_reports_it_as_omitted() {
+fn the_dashboard_shows_each_kind_of_stored_data_or_lists_it_as_omitted() {
     let mut world = Fixture::new();
     let mut script_contains = |script: &str, text: &str| {
         String::from_utf8_lossy(&world.get(&format!("GET /dashboard/{script}")).body).contains(text)

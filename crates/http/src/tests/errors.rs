@@ -51,7 +51,7 @@ fn a_write_has_an_unknown_outcome_if_the_node_dies() {
 }
 
 #[test]
-fn failures_look_the_same_in_every_dialect() {
+fn a_not_applied_error_returns_503_in_the_native_and_all_compatibility_apis() {
     let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no leader is known"));
     world.get("GET /key/a").problem(503, "not-applied");
@@ -81,7 +81,7 @@ fn redis_error_replies_map_to_http_statuses_and_problem_types() {
 }
 
 #[test]
-fn a_detail_has_no_doubled_full_stop() {
+fn a_problem_detail_has_no_double_period_after_a_quoted_redis_error() {
     let mut world = Fixture::new();
     let text = "command not allowed when used memory > 'maxmemory'.";
     world.node.reply = Some(Reply::error(ErrorCode::Oom, text));

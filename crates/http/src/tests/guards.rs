@@ -16,7 +16,7 @@ fn to(host: &str, options: Options) -> u16 {
 }
 
 #[test]
-fn addresses_localhost_and_own_names_are_answered() {
+fn the_host_header_may_be_an_ip_address_localhost_or_a_configured_name() {
     for host in ["127.0.0.1:7000", "10.1.2.3", "[::1]:7000", "localhost:7000", "LOCALHOST"] {
         assert_eq!(to(&format!("Host: {host}\r\n"), Options::new("")), 200, "{host}");
     }
@@ -25,7 +25,7 @@ fn addresses_localhost_and_own_names_are_answered() {
 }
 
 #[test]
-fn the_names_in_the_certificates_of_the_node_are_answered() {
+fn the_host_header_may_be_a_name_from_the_tls_certificate_of_the_node() {
     let names = ["Node1.example", "*.pods.example"].map(str::to_owned).to_vec();
     let own = Certificate { file: "node1.pem".to_owned(), expires_s: 0, names };
     let certificates: crate::CertificateProvider = Arc::new(move || vec![own.clone()]);
@@ -64,7 +64,7 @@ fn health_checks_accept_any_host_name() {
 }
 
 #[test]
-fn a_missing_doubled_or_malformed_host_is_bad() {
+fn a_missing_duplicate_or_malformed_host_header_returns_400() {
     for host in ["", "Host: a b\r\n", "Host:\r\n", "Host: 127.0.0.1\r\nHost: localhost\r\n"] {
         assert_eq!(to(host, Options::new("")), 400, "{host:?}");
     }

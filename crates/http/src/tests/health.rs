@@ -80,7 +80,7 @@ fn readyz_ignores_a_leaderless_shard_once_all_its_other_voters_are_unreachable()
 }
 
 #[test]
-fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
+fn readyz_fails_on_a_voter_that_is_not_yet_a_voter_in_every_shard() {
     let mut world = Fixture::new();
     let mut member = world.node.status.clone();
     member.members.iter_mut().for_each(|it| it.voter = false);
@@ -183,7 +183,7 @@ fn readyz_does_not_say_that_writes_are_accepted_when_memory_is_full() {
 }
 
 #[test]
-fn readyz_needs_a_read_that_sees_every_write() {
+fn readyz_fails_if_its_consistent_read_cannot_reach_a_majority() {
     let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no majority"));
     let problem = world.get("GET /readyz").problem(503, "not-ready");
@@ -194,7 +194,7 @@ fn readyz_needs_a_read_that_sees_every_write() {
 }
 
 #[test]
-fn readyz_needs_a_leader_a_member_and_an_applied_log() {
+fn readyz_fails_if_the_node_is_leaderless_not_a_member_stopped_or_lagging() {
     type Spoil = fn(&mut Status);
     let spoilers: [(Spoil, &str); 4] = [
         (|status| status.leader = 0, "leader"),
@@ -301,7 +301,7 @@ fn the_openapi_document_describes_paths_that_exist() {
 }
 
 #[test]
-fn the_reference_is_served() {
+fn the_http_api_reference_is_served_as_markdown() {
     let answer = Fixture::new().get("GET /docs/HTTP.md");
     assert_eq!(answer.header("content-type"), Some("text/markdown; charset=utf-8"));
     assert!(answer.text().starts_with("# "));

@@ -7,7 +7,7 @@ use super::world::Fixture;
 use crate::Options;
 
 #[test]
-fn post_key_sets_and_answers_nothing() {
+fn post_key_stores_the_value_and_returns_an_empty_body() {
     let mut world = Fixture::new();
     let answer = world.post("POST /key", r#"{"user1": "batman"}"#);
     assert_eq!(answer.exact(), (200, ""));
@@ -16,7 +16,7 @@ fn post_key_sets_and_answers_nothing() {
 }
 
 #[test]
-fn several_pairs_are_one_command() {
+fn post_key_with_several_pairs_runs_a_single_mset() {
     let mut world = Fixture::new();
     assert_eq!(world.post("POST /key", r#"{"b":"2","a":"1","b":"3"}"#).exact(), (200, ""));
     assert_eq!(world.node.calls, ["MSET a 1 b 3"]);
@@ -63,7 +63,7 @@ fn keys_are_percent_decoded_and_shown_escaped() {
 }
 
 #[test]
-fn a_binary_value_is_a_conflict_that_points_to_v1() {
+fn reading_a_binary_value_returns_409_and_recommends_the_v1_api() {
     let mut world = Fixture::with(FakeNode::new().with(b"a", b"\xff\x00"), Options::new(""));
     let problem = world.get("GET /key/a").problem(409, "not-text");
     assert!(problem["detail"].as_str().unwrap().contains("/v1/kv/"));
@@ -110,7 +110,7 @@ fn a_refused_join_is_a_conflict_with_the_reason() {
 }
 
 #[test]
-fn status_names_me_the_leader_and_the_followers() {
+fn status_lists_the_local_node_the_leader_and_the_followers() {
     let mut world = Fixture::new();
     let expected = concat!(
         r#"{"me":{"id":"node1","address":"10.0.0.1:7000"},"#,
@@ -135,7 +135,7 @@ fn a_log_entry_is_one_readable_line() {
 }
 
 #[test]
-fn consistency_and_idempotency_work_in_this_dialect_too() {
+fn the_hraftd_api_supports_the_consistency_parameter_and_idempotency_keys() {
     let mut world = Fixture::new();
     world.get("GET /key/a?consistency=lease&_=1");
     assert_eq!(world.node.consistencies, [Consistency::Lease]);

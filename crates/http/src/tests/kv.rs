@@ -9,7 +9,7 @@ use super::world::Fixture;
 use crate::Options;
 
 #[test]
-fn raw_bytes_go_in_and_come_out() {
+fn a_binary_value_round_trips_through_put_and_get() {
     let mut world = Fixture::new();
     let bytes: Vec<u8> = (0..=255).collect();
     let put = world.send("PUT /v1/kv/k", &["Content-Type: text/html"], &bytes);
@@ -84,7 +84,7 @@ fn a_conditional_read_of_the_current_revision_is_not_modified() {
 }
 
 #[test]
-fn a_write_takes_effect_only_under_its_condition() {
+fn put_and_delete_return_412_if_if_match_or_if_none_match_fails() {
     let mut world = Fixture::new();
     let created = world.send("PUT /v1/kv/k", &["If-None-Match: *"], b"1");
     assert_eq!((created.status, created.header("etag")), (201, Some("\"1\"")));

@@ -38,7 +38,7 @@ fn a_body_over_the_limit_is_refused_as_it_arrives() {
 }
 
 #[test]
-fn a_value_of_the_limit_is_stored() {
+fn a_value_of_exactly_the_maximum_size_is_stored() {
     let options = Options::new("");
     let mut world = Fixture::with(FakeNode::new(), options);
     let value = vec![7; limits::VALUE_BYTES_MAX];
@@ -47,7 +47,7 @@ fn a_value_of_the_limit_is_stored() {
 }
 
 #[test]
-fn a_head_over_the_limit_is_refused() {
+fn request_headers_over_the_size_limit_return_431() {
     let mut world = Fixture::new();
     let header = format!("X-Long: {}", "x".repeat(limits::HTTP_HEADER_BYTES_MAX));
     let request = format!("GET /livez HTTP/1.1\r\nHost: 10.0.0.1\r\n{header}\r\n\r\n");
@@ -132,7 +132,7 @@ fn only_health_checks_are_served_at_the_connection_limit() {
 }
 
 #[test]
-fn a_head_that_does_not_end_closes_the_connection() {
+fn a_client_that_never_finishes_its_request_headers_is_disconnected() {
     let (mut world, hands) = timed();
     let read = world.talk(async |mut stream| {
         stream.write_all(b"GET /livez HTTP/1.1\r\nHo").await.unwrap();
@@ -205,7 +205,7 @@ fn a_connection_does_not_time_out_while_the_node_processes_its_request() {
 }
 
 #[test]
-fn the_reference_states_the_limits_in_force() {
+fn the_limits_in_the_http_documentation_match_the_code() {
     let mebibytes = |bytes: usize| format!("{} MiB", bytes / 1024 / 1024);
     for row in [
         format!("| a key | {} KiB", limits::KEY_BYTES_MAX / 1024),

@@ -24,7 +24,7 @@ async fn send_then_read(mut stream: DuplexStream, request: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_request_that_is_refused_by_its_head_is_answered_when_its_body_has_been_sent() {
+fn a_client_rejected_before_its_body_is_read_can_finish_sending_and_read_the_error() {
     for (line, status) in
         [("PUT /nowhere", 404), ("PATCH /v1/kv/k", 405), ("PUT /v1/kv/k?x=y", 400)]
     {

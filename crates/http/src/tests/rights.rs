@@ -163,7 +163,7 @@ fn an_unknown_user_name_logs_in_as_default() {
 }
 
 #[test]
-fn only_a_client_that_has_logged_in_keeps_its_connection() {
+fn with_authentication_on_only_authenticated_requests_keep_the_connection_alive() {
     let mut world = world("");
     for line in ["GET /livez", "GET /readyz", "GET /metrics"] {
         assert_eq!(world.get(line).header("connection"), Some("close"), "{line}");
@@ -211,7 +211,7 @@ fn probes_for_etcd_need_no_login_and_only_readiness_needs_a_leader() {
 }
 
 #[test]
-fn monitoring_logs_in_without_a_leader() {
+fn metrics_and_node_status_requests_authenticate_without_a_leader() {
     let mut world = world("+info");
     world.node.failure = Some(Error::not_applied("no leader is known"));
     for line in ["GET /metrics", "GET /v1/node"] {

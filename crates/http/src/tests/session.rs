@@ -107,7 +107,7 @@ fn a_session_needs_both_its_cookie_and_its_token() {
 }
 
 #[test]
-fn a_session_is_valid_on_nodes_that_share_its_key() {
+fn a_session_is_valid_on_another_node_only_if_that_node_has_the_signing_key() {
     for (issuer, verifier, expected) in
         [(&["old"][..], &["new", "old"][..], 200), (&["old"], &["new"], 401), (&[], &[], 401)]
     {

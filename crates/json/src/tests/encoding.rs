@@ -4,7 +4,7 @@ use super::{check, document, text};
 use crate::{Budget, Error, parse};
 
 #[test]
-fn every_tag_has_its_golden_bytes() {
+fn every_json_value_type_has_a_fixed_binary_encoding() {
     let cases: [(&str, &[u8]); 12] = [
         ("null", b"\0"),
         ("false", b"\x01"),

@@ -40,7 +40,7 @@ fn a_document_can_grow_to_the_size_limit_but_not_beyond() {
 }
 
 #[test]
-fn a_set_too_large_for_its_many_matches_is_rejected_before_copying_the_value() {
+fn json_set_on_many_matches_checks_the_document_size_before_copying_the_value() {
     let command = format!("SET | $.* | \"{}\"", "x".repeat(40_000));
     let result = run_limited(&nulls(1000), &command, usize::MAX, &mut Budget::new(20_000));
     assert_eq!(result.err(), Some(Error::DocumentTooLarge(DOCUMENT_BYTES_MAX)));
@@ -126,7 +126,7 @@ fn a_filter_comparison_limits_its_matches_and_charges_the_budget_per_pair() {
 }
 
 #[test]
-fn a_budget_interrupts_paths_whose_work_multiplies() {
+fn nested_recursive_paths_stop_when_the_work_budget_is_exhausted() {
     let original = document(&nested(DEPTH_MAX));
     for command in ["GET | $..*..*..*..*..z", "DEL | $..[?$..[?$..[?$..z]]]"] {
         let mut budget = Budget::new(5000);
@@ -138,7 +138,7 @@ fn a_budget_interrupts_paths_whose_work_multiplies() {
 
 /// Replicas must agree on which writes exceed the limit, so these counts are part of the format.
 #[test]
-fn commands_reach_the_work_limit_at_their_golden_counts() {
+fn json_commands_cost_fixed_work_units_and_fail_one_unit_over_the_work_limit() {
     let original = document(r#"{"a":[1,2.5,"x\n",{"b":true}],"c":{"d":null}}"#);
     let commands = [
         "GET | $..*",
@@ -170,7 +170,7 @@ fn appending_does_not_visit_existing_elements() {
 }
 
 #[test]
-fn quoted_input_is_truncated_and_has_no_line_breaks() {
+fn input_excerpts_in_errors_are_truncated_and_have_no_line_breaks() {
     let quote = |input: &str| InputExcerpt::new(input.as_bytes()).to_string();
     let longest = "x".repeat(EXCERPT_BYTES_MAX);
     assert_eq!(quote(&longest), longest);

@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_a_whole_collection_ends_when_its_reply_has_no_memory_left() {
+    fn reading_a_whole_collection_fails_with_oom_if_the_reply_exceeds_the_memory_budget() {
         let mut play = TestKeyspace::default();
         for n in 0..300 {
             let text = format!("{n:01000}");

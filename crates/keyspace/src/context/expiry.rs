@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn relative_times_count_from_the_timestamp() {
+    fn relative_expiry_times_are_added_to_the_log_timestamp() {
         let ten = time("10", Unit::Seconds, TimeBase::Timestamp);
         assert_eq!(ten.positive(NOW, "SET").unwrap(), NOW.log_ms + 10_000);
         let ten = time("10", Unit::Milliseconds, TimeBase::Timestamp);

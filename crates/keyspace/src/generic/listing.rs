@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_any_size_have_each_key_and_each_prefix_once() {
+    fn kv_list_returns_each_key_and_common_prefix_once_at_any_page_size() {
         let mut play = TestKeyspace::in_format(3);
         play.run("MSET t v u v u: v u:1 v u:1:a v u:1:b v u:2:a v u; v ua::b v v v");
         for (arguments, expected) in [

@@ -267,7 +267,7 @@ fn flushdb_empties_one_database_and_flushall_all() {
 }
 
 #[test]
-fn object_replies_as_redis_would() {
+fn the_object_command_gives_the_same_replies_as_redis() {
     let lfu = "(Err) An LFU maxmemory policy is not selected, access frequency not tracked. Please \
                note that when switching between policies at runtime LRU and LFU data will take some \
                time to adjust.";
@@ -436,7 +436,7 @@ fn a_copied_collection_has_elements_of_its_own() {
 }
 
 #[test]
-fn randomkey_reaches_every_key_also_of_one_hash_tag() {
+fn randomkey_can_return_every_key_even_if_all_keys_share_a_hash_tag() {
     for tag in ["", "{tag}"] {
         let mut play = TestKeyspace::default();
         assert_eq!(play.say("RANDOMKEY"), "nil");

@@ -52,7 +52,7 @@ fn space(byte: u8) -> [u8; 1] {
 
 #[test]
 #[should_panic(expected = "entries are applied in order and once")]
-fn an_entry_out_of_order_panics() {
+fn applying_a_log_entry_out_of_order_panics() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
     keyspace.begin(EntryContext { index: 2, ..EntryContext::default() });
 }
@@ -86,7 +86,7 @@ fn a_timestamp_never_goes_backwards() {
 }
 
 #[test]
-fn a_read_that_crosses_an_expiry_requests_a_newer_timestamp() {
+fn a_read_of_a_key_that_expired_since_the_last_log_entry_needs_a_newer_timestamp() {
     let mut play = TestKeyspace::default();
     play.run("SET a v PX 100");
     play.run("SET b v PX 200");
@@ -325,7 +325,7 @@ fn a_snapshot_export_stops_when_its_callback_returns_break() {
 }
 
 #[test]
-fn a_read_within_an_entry_sees_the_commands_so_far_and_changes_nothing() {
+fn peeking_during_a_log_entry_sees_its_earlier_commands_and_changes_nothing() {
     let play = |looks: bool| {
         let (mut keyspace, mut seen) = (Keyspace::open(engine()).unwrap(), Vec::new());
         keyspace.begin(EntryContext { index: 1, timestamp_ms: START_MS, seed: 1 });

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_stay_intact_while_other_copies_are_made_and_dropped() {
+    fn reply_arena_values_stay_intact_while_other_values_are_allocated_and_dropped() {
         let copies = ReplyArena::default();
         let value = |n: usize| vec![u8::try_from(n % 251).unwrap(); n % COPY_BYTES_MAX];
         let mut kept = Vec::new();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_is_used_again_when_its_copies_are_gone() {
+    fn a_reply_arena_chunk_is_reused_after_its_values_are_dropped() {
         let copies = ReplyArena::default();
         let first = copies.copy(&[1; 1000]).as_ptr();
         let again = (0..200).any(|_| copies.copy(&[2; 1000]).as_ptr() == first);

@@ -407,7 +407,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_record_has_its_documented_bytes() {
+    fn the_database_table_record_has_its_documented_bytes() {
         let mut databases = Databases::default();
         *databases.row_mut(0) = Database { physical: 0x11, keys: 2, expiring: 1, changed: 9 };
         let bytes = databases.encode();

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_within_a_piece_is_not_copied() {
+    fn decoding_does_not_copy_a_bulk_string_that_lies_within_one_input_buffer() {
         let piece = Bytes::from(encoded(&Reply::bulk(b"job")));
         let mut pieces = StagedRequest::from_iter([Bytes::new(), piece.clone()]);
         let Some(Reply::Bulk(job)) = read(&mut pieces) else { panic!("expected a string") };

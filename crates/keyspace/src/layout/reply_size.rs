@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_keeps_no_replies_beyond_the_limit_of_output() {
+    fn large_transaction_replies_beyond_the_output_limit_are_replaced_by_errors() {
         let large = Reply::Bulk(vec![0; 1 << 20].into());
         let replies = std::iter::repeat_n(large, 1000).chain([Reply::Int(7)]);
         let reply = transaction_reply(replies.map(Ok::<_, ()>)).unwrap();

@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "an entry has at most")]
-    fn a_position_beyond_the_limit_of_an_entry_panics() {
+    fn a_revision_for_a_command_position_beyond_the_limit_per_log_entry_panics() {
         revision(1, 1 << 20);
     }
 }

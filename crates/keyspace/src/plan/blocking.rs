@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_command_waits_for_is_read_from_its_arguments() {
+    fn timeout_awaited_type_and_count_are_parsed_from_a_blocking_command() {
         let of = |line: &str| {
             let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
             blocked_on(call.spec, call.args.as_args())

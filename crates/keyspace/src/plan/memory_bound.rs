@@ -213,7 +213,7 @@ mod tests {
     use crate::testing::TestKeyspace;
 
     #[test]
-    fn the_keys_of_a_very_long_command_are_not_looked_up() {
+    fn the_memory_bound_is_unknown_for_a_command_with_too_many_keys() {
         let play = TestKeyspace::default();
         for (keys, expected) in [(KEYS_MAX - 1, 0), (KEYS_MAX, UNKNOWN)] {
             let args = OwnedArgs::new([vec!["SUNIONSTORE", "d"], vec!["s"; keys]].concat());
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_is_derived_from_the_arguments_if_possible_and_otherwise_from_the_keys() {
+    fn the_memory_bound_of_a_command_comes_from_its_arguments_or_else_from_key_sizes() {
         let mut play = TestKeyspace::default();
         let all: Vec<_> = (0..1000).map(|n| n.to_string()).collect();
         play.run(&format!("RPUSH l {}", all.join(" ")));

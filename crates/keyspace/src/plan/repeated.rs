@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_repeated_read_omits_block_so_that_the_limit_on_waiters_cannot_refuse_it() {
+    fn the_block_option_is_stripped_from_a_retried_xread() {
         let spec = command::spec(CommandId::Xread);
         for (words, left) in [
             ("XREAD BLOCK 5 STREAMS s 0", "XREAD STREAMS s 0"),

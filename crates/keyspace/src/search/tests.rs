@@ -140,7 +140,7 @@ fn dropping_with_dd_deletes_exactly_the_documents_that_a_search_finds_at_any_siz
 }
 
 #[test]
-fn a_document_with_too_many_tags_is_found_and_leaves_no_records_behind() {
+fn a_document_with_5000_tags_is_searchable_and_leaves_no_postings_when_deleted() {
     let tags = Vec::from_iter((0..5000).map(|number| format!("t{number}"))).join(",");
     let mut play = with(&[HASHES, &format!("HSET a:1 g {tags}"), "HSET a:2 g t1"]);
     finish_indexing(&mut play);
@@ -164,7 +164,7 @@ fn at_the_memory_limit_indexing_frees_old_postings_and_defers_new_postings() {
 }
 
 #[test]
-fn dd_deletes_only_the_valid_documents_of_the_index() {
+fn dropindex_dd_keeps_keys_that_do_not_match_the_index_prefix_type_or_schema() {
     let mut play = with(&[HASHES, "HSET a:1 n 1", "HSET a:2 n x", "SET b:1 1", "HSET c:1 n 1"]);
     assert_eq!(play.say("FT.DROPINDEX h DD"), "OK");
     assert_eq!(play.say("KEYS *"), r#"["a:2" "b:1" "c:1"]"#);
@@ -212,7 +212,7 @@ fn an_incremental_dropindex_dd_is_refused_in_format_5() {
 }
 
 #[test]
-fn eviction_counts_the_postings_of_its_victims() {
+fn eviction_counts_search_index_postings_in_the_bytes_that_a_key_frees() {
     let mut play = TestKeyspace::in_format(6);
     play.say("EVICTION.SET maxmemory-policy allkeys-random");
     play.say("FT.CREATE i SCHEMA g TAG");

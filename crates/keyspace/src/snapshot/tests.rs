@@ -34,7 +34,7 @@ fn refused(stream: &[u8]) -> String {
 }
 
 #[test]
-fn database_counts_omit_cache_keys_and_ids_follow_swapdb_but_change_on_flushall() {
+fn key_counts_omit_cache_keys_and_physical_database_ids_track_swapdb_and_flushall() {
     let mut play = TestKeyspace::in_format(5);
     let census = |play: &mut TestKeyspace| {
         let databases = GroupCounts::of(&play.snapshot()).unwrap().databases;
@@ -69,7 +69,7 @@ fn key_counts_can_be_read_from_the_start_of_a_snapshot_stream() {
 }
 
 #[test]
-fn a_stream_has_its_documented_frame() {
+fn a_snapshot_stream_has_its_documented_header_records_and_trailer() {
     let mut play = TestKeyspace::default();
     play.run("SET k v");
     let stream = play.snapshot();
@@ -172,7 +172,7 @@ fn a_stream_that_was_tampered_with_is_refused() {
 }
 
 #[test]
-fn records_out_of_order_or_without_a_state_are_refused() {
+fn a_snapshot_with_unsorted_records_or_without_a_state_record_is_refused() {
     let record = |key: &[u8]| [b"\x01\0\0\0\x02\0\0\0\0".as_slice(), key].concat();
     let frame = |records: &[Vec<u8>]| {
         let header = [MAGIC.as_slice(), &[0, 0, 0, 0, 0, 0, 0, 1]].concat();

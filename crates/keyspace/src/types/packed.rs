@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn an_element_replaces_others_and_moves_no_more_bytes_than_necessary() {
+    fn replacing_a_packed_element_with_any_length_leaves_its_neighbours_intact() {
         let names = |bytes: &[u8]| -> Vec<_> {
             elements(bytes).map(|it| [it.name, b"=", it.value].concat()).collect()
         };

@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_reader_gets_its_position_immediately_and_misses_no_later_event() {
+    fn a_new_event_log_reader_starts_at_the_current_position_and_misses_no_later_event() {
         let mut events = EventLog { run: 7, ..EventLog::default() };
         (1..=3).for_each(|number| events.push(event(number)));
         let (reply_to, mut answer) = oneshot::channel();

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_keeps_the_report_of_the_newest_leader_until_it_is_stale() {
+    fn a_shards_status_comes_from_its_newest_leader_until_that_report_is_stale() {
         let mut reports = StatusCollector::default();
         for (second, id, term, role, expected) in [
             (0, "a", 1, Role::Follower, "a"),

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_encoding_is_fixed() {
+    fn cluster_settings_have_a_fixed_encoding() {
         assert_eq!(report(&ClusterSettings::default()), b"");
         assert_eq!(
             report(&member(5, Some("8mb"))),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peers_memory_limit_is_outdated_only_while_it_may_still_adopt_a_newer_setting() {
+    fn a_peers_memory_limit_is_outdated_if_its_setting_version_is_older_or_unknown() {
         let mut own = member(5, Some("2mb"));
         let other = NodeId(2);
         for (version, is_outdated) in [(Some(4), true), (None, false), (Some(5), false)] {

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_rebuilt_member_or_a_voter_of_a_nearly_empty_cluster_may_lower_max_memory() {
+    fn a_join_may_lower_max_memory_only_for_a_rebuild_or_a_nearly_empty_cluster() {
         let forming = MemoryCheck {
             node_limit: 800,
             cluster_limit: 6400,

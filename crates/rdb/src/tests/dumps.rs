@@ -153,7 +153,7 @@ fn padded_and_unpadded_listpack_lengths_are_both_read() {
 }
 
 #[test]
-fn large_values_come_in_pieces_and_are_the_same_when_dumped_again() {
+fn a_large_dump_is_read_in_bounded_pieces_that_round_trip() {
     let names = || (0..5000).map(|n| n.to_string().into_bytes());
     let long = vec![vec![b'x'; 100_000]; 15];
     for (value, count) in [

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_always_crosses_slots_is_sampled_early_and_still_counted() {
+    fn a_known_cross_slot_script_is_rarely_rechecked_but_its_runs_are_still_counted() {
         let stats = CrossSlotStats::default();
         let (mut checks, mut count) = (0, 0u64);
         for _ in 0..ALL_JUDGED {

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_wall_clock_jump_timestamps_converge_gradually_with_at_most_one_offset() {
+    fn timestamps_converge_after_a_wall_clock_jump_and_record_at_most_one_clock_offset() {
         let hour = HOUR_MS.cast_signed();
         for agreement in [PeerClockAgreement::Majority, PeerClockAgreement::Nobody] {
             assert_eq!(after(7 * 60, 8 * hour, agreement), (8 * hour - 100, 1));
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_continues_with_the_offset_unless_the_step_has_been_undone() {
+    fn a_new_leader_keeps_the_clock_offset_unless_the_wall_clock_jump_was_undone() {
         for wall_ms in [START_MS - 900 * HOUR_MS, START_MS + 8 * HOUR_MS] {
             let offset = ClockOffset::default().stepped(START_MS, wall_ms);
             for (restarted_ms, is_undone) in [(wall_ms, false), (START_MS, true)] {
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_after_more_idle_time_than_a_small_backward_step_keeps_the_offset() {
+    fn a_restart_does_not_mistake_idle_time_for_the_undoing_of_a_backward_clock_jump() {
         for (step_ms, idle_ms) in
             [(20_000, 21_000), (20_000, 60_000), (HOUR_MS / 4, HOUR_MS * 3 / 4)]
         {
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_has_seen_a_step_leads_without_a_jump_however_long_the_log_was_idle() {
+    fn timestamps_stay_continuous_when_a_follower_that_saw_a_clock_jump_becomes_leader() {
         for step_ms in [-20_000, 20_000, -7_200_000, 7_200_000] {
             let wall_ms = START_MS.saturating_add_signed(step_ms);
             let recorded = ClockOffset::default().stepped(START_MS, wall_ms);

@@ -162,14 +162,14 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_names_the_member_once() {
+    fn the_description_of_a_member_removal_names_the_member_once() {
         let (steps, gone) =
             (vec![MemberChange::Remove(NodeId(4))], ConfChangeMetadata::Gone(NodeId(4)));
         assert_eq!(text(steps, &gone), "n4 is removed permanently");
     }
 
     #[test]
-    fn a_promotion_is_omitted_if_it_only_carries_metadata() {
+    fn a_conf_change_description_omits_a_promotion_that_only_carries_metadata() {
         let promotion = || vec![MemberChange::Promote(NodeId(2))];
         let zone = ConfChangeMetadata::Zone(NodeId(3), "east".to_owned());
         assert_eq!(text(promotion(), &zone), r#"n3 is in zone "east""#);

@@ -613,7 +613,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forgotten_member_frees_its_name_but_not_its_number() {
+    fn the_name_of_a_forgotten_member_can_be_reused_but_its_node_id_cannot() {
         let mut members = under_a_policy();
         members.apply(&ConfChangeMetadata::Forgotten(NodeId(1), String::new()));
         assert!(members.has_left(NodeId(1)) && !members.name_was_used("a"));

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn quotas_precede_the_fields_of_a_layout_with_namespaces() {
+    fn namespace_quotas_are_encoded_before_the_other_layout_fields_and_round_trip() {
         let wanted_prefixes = vec![Prefix::new(3, "").unwrap()];
         let plain = Layout { wanted_prefixes, ..Layout::default() };
         let quotas = Quotas::from([(NamespaceId::new(2).unwrap(), 1 << 21)]);

@@ -72,7 +72,7 @@ fn entries_that_replace_the_tail_of_a_restarted_log_have_key_events() {
 }
 
 #[test]
-fn memory_above_the_limit_is_freed_although_the_time_for_freeing_is_spent() {
+fn deferred_freeing_ignores_its_time_budget_at_the_memory_limit() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let write_all = |world: &mut ReplicaFixture| {
@@ -287,7 +287,7 @@ fn an_idempotent_retry_is_recognized_after_the_default_user_is_first_stored() {
 }
 
 #[test]
-fn a_blocked_read_is_not_repeated_under_newer_permissions() {
+fn a_blocked_xread_is_rejected_instead_of_resumed_after_an_acl_change() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let session = world.replica.open_session();

@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_of_the_table_is_understood() {
+    fn the_syntax_of_every_redis_command_parses_and_has_balanced_brackets() {
         for spec in quorate_api::command::all() {
             assert_eq!(parse(spec.syntax).is_empty(), spec.syntax.is_empty(), "{}", spec.name);
             let count = |sign: &[char]| spec.syntax.matches(sign).count();

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_that_only_waited_and_polls_do_not_replace_the_slow_ones() {
+    fn queueing_delays_and_info_calls_do_not_push_slow_commands_out_of_the_slow_log() {
         let took = Duration::from_millis(10);
         let mut log = SlowLog { threshold: Some(took), entries_max: 8, ..SlowLog::default() };
         let mut add = |id, executed, count| {

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn time_is_attributed_to_the_slowest_command_and_not_to_a_poll_behind_a_write() {
+    fn pipeline_time_is_attributed_to_the_slowest_command_not_to_info_behind_a_write() {
         let unanswered = noted(&["SET a 1", "INFO", "KEYS a", "KEYS b", "KEYS c"], false);
         assert_eq!(slow(&unanswered, 2, MS), ["SET a 1"]);
         let execution_time = |answer| MS * [0, 0, 0, 0, 7, 2][usize::try_from(answer).unwrap()];

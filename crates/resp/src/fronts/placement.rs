@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn front_threads_run_the_commands_of_job_queues_but_no_change_of_shared_state() {
+    fn front_threads_run_data_commands_but_no_command_that_changes_shared_state() {
         for id in [Id::Get, Id::Evalsha, Id::Bzpopmin, Id::Xreadgroup, Id::Exec, Id::Ping] {
             assert!(runs_on_front(command::spec(id)), "{id:?}");
         }
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_return_to_the_main_thread_doubles_the_migration_threshold_up_to_a_limit() {
+    fn a_connection_soon_back_on_the_main_thread_doubles_its_migration_threshold() {
         let mut placement = MigrationPolicy::default();
         for expected in [128, 256, 512, 1024, 2048, 4096, 4096] {
             placement =

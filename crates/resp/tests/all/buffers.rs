@@ -190,7 +190,7 @@ impl SimulatedClient {
 }
 
 #[test]
-fn random_pipelines_complete_within_the_bound_beside_hung_readers_and_a_stalling_node() {
+fn random_pipelines_finish_within_the_buffer_pool_despite_hung_clients_and_stalls() {
     for seed in 1..=30_u64 {
         let mut below = random_below(seed);
         let (mut world, pool) = world();

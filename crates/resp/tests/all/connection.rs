@@ -134,7 +134,7 @@ fn on_an_unlocked_node_the_default_user_keeps_all_permissions_after_an_acl_chang
 }
 
 #[test]
-fn a_conversation_byte_by_byte_has_the_same_answers() {
+fn input_sent_byte_by_byte_gets_the_same_replies_as_input_sent_at_once() {
     let mut input = Vec::new();
     input.extend(encode(&[b"SET", b"k", b"a\r\nb"]));
     input.extend(b"MULTI\r\nPING 'x y'\r\n");
@@ -454,7 +454,7 @@ fn a_read_whose_reply_is_too_large_reports_that_and_no_unknown_outcome() {
 }
 
 #[test]
-fn a_subscriber_that_reads_nothing_holds_one_message_and_is_closed_when_it_is_cut_off() {
+fn a_hung_subscriber_buffers_one_message_and_is_closed_when_its_subscription_is_cut() {
     let mut world = TestHarness::new(Options::default());
     let (slow, quick, publisher) = (world.connect(), world.connect(), world.connect());
     for link in [slow, quick] {

@@ -72,7 +72,7 @@ impl StalledClient {
 }
 
 #[test]
-fn random_stalled_clients_are_charged_and_their_writes_run_only_if_they_stay() {
+fn paused_clients_count_against_the_pool_and_their_writes_run_only_if_connected() {
     for seed in 1..=100_u64 {
         let mut below = random_below(seed);
         let (mut world, pool, admin) = paused_world();

@@ -52,7 +52,7 @@ impl Node {
 }
 
 #[test]
-fn each_call_finds_its_library_as_it_was_loaded() {
+fn a_function_call_does_not_see_library_state_changed_by_earlier_calls() {
     let mut node = Node::new();
     for (top, body) in [
         ("local n = 0", "n = n + 1 return n"),
@@ -132,7 +132,7 @@ fn each_function_description_counts_towards_the_library_size_even_if_shared() {
 }
 
 #[test]
-fn the_top_level_writes_to_the_log_only_when_it_is_loaded() {
+fn top_level_library_code_logs_once_at_load_and_not_at_each_function_call() {
     let mut node = Node::new();
     let library = node.load(
         "local log, calls = redis.log, 0

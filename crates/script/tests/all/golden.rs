@@ -100,7 +100,7 @@ fn scripts_see_the_globals_of_redis_and_cannot_modify_them() {
 }
 
 #[test]
-fn libraries_do_what_they_do_in_redis() {
+fn built_in_lua_libraries_behave_as_in_redis() {
     check("libraries");
 }
 

@@ -143,7 +143,7 @@ fn the_host_is_polled_in_proportion_to_the_work_of_a_script() {
 }
 
 #[test]
-fn short_scripts_rarely_ask_the_host_but_their_work_adds_up() {
+fn short_scripts_poll_the_host_for_a_halt_only_as_their_work_accumulates() {
     let mut machine = Interpreter::new(Limits::default());
     let mut host = MockHost::default();
     for _ in 0..1000 {
@@ -189,7 +189,7 @@ fn a_pattern_that_never_ends_is_ended() {
 }
 
 #[test]
-fn a_match_that_a_script_does_not_use_costs_little() {
+fn gmatch_does_not_search_for_matches_that_the_script_never_requests() {
     let mut machine = Interpreter::new(Limits::default());
     let script = "return ('b' .. ('a'):rep(10000)):gmatch('a-a-a-a-b')()";
     let mut host = MockHost { patience: Some(10), ..MockHost::default() };
@@ -207,7 +207,7 @@ fn arguments_reach_the_host_intact_whatever_their_size() {
 }
 
 #[test]
-fn a_library_that_never_ends_is_ended() {
+fn long_running_cjson_encode_and_cmsgpack_pack_calls_are_halted() {
     let mut machine = Interpreter::new(Limits::default());
     let emptied = "local e = {} for i = 1, 1000 do e[i] = i end for i = 1, 1000 do e[i] = nil end
         local t = {} for i = 1, 10000 do t[i] = e end";
@@ -364,7 +364,7 @@ fn pcall_returns_trailing_nils_and_more_values_than_unpack_can() {
 }
 
 #[test]
-fn errors_do_not_name_the_code_that_protects_a_call() {
+fn error_messages_do_not_mention_the_internal_pcall_wrapper() {
     let mut machine = Interpreter::new(Limits::default());
     let cases = [
         ("error, 'mine'", "mine"),

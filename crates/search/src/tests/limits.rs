@@ -22,7 +22,7 @@ fn search(query: &str, options: &str) -> Result<(), Error> {
 }
 
 #[test]
-fn definitions_are_limited() {
+fn the_size_prefixes_fields_and_vector_dimension_of_an_index_are_limited() {
     assert_limit(limits::ARGUMENTS_BYTES_MAX, &|bytes| {
         Definition::parse(&[b"SCHEMA", &vec![b'x'; bytes - "SCHEMATAG".len()], b"TAG"]).map(drop)
     });

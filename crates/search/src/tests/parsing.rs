@@ -37,7 +37,7 @@ fn the_options_of_the_reply_are_passed_to_the_caller() {
 }
 
 #[test]
-fn the_timeout_is_found_without_a_definition() {
+fn the_timeout_option_of_a_search_is_parsed_without_the_index_definition() {
     let timeout = |line: &str| timeout_of(&Vec::from_iter(line.split(' ').map(str::as_bytes)));
     assert_eq!(timeout("* NOCONTENT timeout 5"), Some(Duration::from_millis(5)));
     for line in ["*", "* TIMEOUT 0", "* RETURN 2 TIMEOUT 5", "* TIMEOUT x"] {

@@ -36,7 +36,7 @@ fn case_folding_is_fixed_and_never_maps_between_ascii_and_non_ascii() {
 }
 
 #[test]
-fn the_quick_tests_for_a_stem_accept_every_word_that_has_the_stem() {
+fn the_stem_prefilters_never_reject_a_word_that_has_the_stem() {
     let parts = "' y s d sk l ab poss gen b at iz e ed ing ies ied ly li bil ity iti ation al \
         enc anc ous iv ness ful log er ement ate é";
     let parts = Vec::from_iter(parts.split(' '));

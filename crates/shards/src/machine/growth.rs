@@ -477,7 +477,7 @@ mod tests {
     use crate::machine::votes::tests::overview;
 
     #[test]
-    fn while_the_largest_shard_moves_another_is_split_if_it_must_be_split_anyway() {
+    fn growth_splits_another_shard_while_the_largest_moves_only_if_that_split_is_needed() {
         let parent = |wanted_shards, moving: &[u16]| {
             let begun = |it: &u16| Move { shard: ShardId(*it), begun_in: 1, ..Move::default() };
             let map = ShardMap::even(4).into();

@@ -256,7 +256,7 @@ mod tests {
     use crate::machine::votes::tests::overview;
 
     #[test]
-    fn with_a_cache_list_only_keys_that_cannot_be_evicted_must_fit_into_memory() {
+    fn split_and_repair_require_free_memory_only_for_keys_that_cannot_be_evicted() {
         for (policy, can_evict_caches, kept_bytes, fits) in [
             (EvictionPolicy::AllKeys(Lru), None, 0, true),
             (EvictionPolicy::AllKeys(Lru), Some(true), 400, true),

@@ -205,7 +205,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_new_voter_replaces_a_failed_voter_first_and_then_the_voter_in_its_zone() {
+    fn a_new_voter_replaces_a_failed_voter_or_else_the_voter_in_the_same_zone() {
         let mut overview = overview("A B C d+ e+", "a d e");
         for (node, zone) in overview.root.members.iter_mut().zip(["x", "y", "z", "z", "y"]) {
             node.zone = zone.to_owned();
@@ -246,7 +246,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_placement_overrides_the_root_voters_and_a_healthy_learner_removes_itself() {
+    fn shard_voters_follow_the_placement_and_only_unhealthy_extra_learners_are_removed() {
         let step = |shard| placed_step("A B C d+", "b c d", shard);
         assert_eq!(step("A B C"), "");
         assert_eq!(step("A B C d"), "Swap a d");

@@ -29,7 +29,7 @@ fn call(line: &str) -> OwnedCall {
 }
 
 #[test]
-fn responses_that_a_client_does_not_read_stay_with_the_member() {
+fn the_router_buffers_a_limited_size_of_responses_that_a_client_has_not_read() {
     let mut world = Fixture::new(1, 3);
     let mut slow = world.open();
     slow.session.submit(call(&format!("SET k {}", "v".repeat(MIB / 4))).as_call());
@@ -125,7 +125,7 @@ fn a_large_response_does_not_wait_for_the_other_reads_of_its_pipeline() {
 }
 
 #[test]
-fn a_partly_failed_divided_write_has_an_unknown_outcome() {
+fn a_multi_shard_del_that_fails_on_only_some_shards_has_an_unknown_outcome() {
     let mut world = Fixture::new(1, 3);
     let mut client = world.open();
     let mut ask = |world: &mut Fixture, name: &str| {

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_clients_never_wait_and_need_no_timer() {
+    fn group_commit_neither_delays_writes_nor_starts_a_timer_with_few_clients() {
         let mut rounds = GroupCommit::default();
         for depth in (1..CLIENTS_MIN).rev() {
             assert!(!write(&mut rounds, 1, 10 * depth));
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn late_clients_wait_for_a_round_that_takes_several_milliseconds() {
+    fn group_commit_waits_for_the_clients_of_in_flight_writes_during_a_slow_commit() {
         let mut rounds = with_in_flight(45);
         for _ in 0..10 {
             assert!(write(&mut rounds, 3, 1));

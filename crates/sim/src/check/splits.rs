@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_namespaces_overlap_only_if_a_parent_keeps_its_old_table() {
+    fn a_parent_shard_that_still_serves_a_split_off_namespace_is_reported() {
         let (mut map, mut owners) = (ShardMap::even(1), KeyOwnership::default());
         for prefix in ["a:", "a:b:"] {
             let plan = map.plan_namespace(&[Prefix::new(0, prefix).unwrap()]).unwrap();

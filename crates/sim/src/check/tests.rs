@@ -208,7 +208,7 @@ fn non_monotonic_read_is_found() {
 }
 
 #[test]
-fn token_that_is_there_twice_or_was_refused_is_found() {
+fn appended_value_that_appears_twice_or_despite_a_refusal_is_found() {
     let twice = ["0 1 2 APPEND l a; -> :2", "1 3 4 GET l -> a;a;"];
     broken(&twice, &["linearizable", "once"]);
     broken(&["0 1 2 APPEND l a; !", "1 3 4 GET l -> a;"], &["linearizable", "once"]);

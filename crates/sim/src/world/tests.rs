@@ -124,7 +124,7 @@ fn fast_clock_ticks_faster_also_for_timers_already_set() {
 }
 
 #[test]
-fn a_clock_that_is_set_while_its_machine_sleeps_counts_the_sleep_once() {
+fn correcting_the_clock_of_a_suspended_host_does_not_count_the_suspension_twice() {
     let (mut world, host) = world(6);
     let ticks = ticker(&mut world, host);
     world.run_for(ms(15));
@@ -228,7 +228,7 @@ fn panic_ends_the_process_and_is_reported() {
 }
 
 #[test]
-fn logs_of_the_real_code_are_in_the_text_but_not_in_the_digest() {
+fn captured_node_logs_appear_in_the_trace_text_but_do_not_change_the_trace_digest() {
     let run = |recording| {
         let mut world = World::new(9, recording);
         let guard = world.capture_logs();

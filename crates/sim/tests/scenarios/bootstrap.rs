@@ -138,7 +138,7 @@ fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_rejoin
 /// If one node bootstraps the cluster and its handshakes add both other nodes, those nodes have no
 /// member list yet. The first node still needs their clock readings long after the handshakes.
 #[test]
-fn three_nodes_elect_a_leader_with_the_longest_tick_whoever_starts_the_cluster() {
+fn three_bootstrapping_nodes_elect_a_leader_with_one_second_raft_ticks() {
     let adjust = |spec: &NodeSpec, config: &mut Config| {
         config.entrance = JoinMode::Expect(3);
         config.seeds = spec.members.iter().map(|member| member.addr.clone()).collect();

@@ -329,7 +329,7 @@ fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<
 }
 
 #[test]
-fn no_outdated_value_stays_in_a_cache_whatever_happens_to_its_node() {
+fn client_side_caches_keep_no_stale_value_after_node_faults_or_splits() {
     for (seed, engine, shards, fault) in [
         (1, EngineKind::Memory, 0, Fault::CutOff),
         (2, EngineKind::Memory, 0, Fault::Snapshot),

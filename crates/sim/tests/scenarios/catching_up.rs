@@ -101,7 +101,7 @@ fn two_members_join_with_one_snapshot_each_over_links_twice_as_fast_as_the_write
 }
 
 #[test]
-fn a_member_that_restarts_while_it_works_through_the_log_needs_no_second_snapshot() {
+fn a_member_that_restarts_while_catching_up_needs_no_second_snapshot() {
     for engine in ENGINES {
         let mut sim = alone(engine, 2, 4 * MIB, |_, _| ());
         sim.start(2);
@@ -140,7 +140,7 @@ fn a_member_that_is_catching_up_through_the_log_needs_no_snapshot() {
 /// The receiver takes five seconds for each of the snapshot's 24 chunks, so it finishes long after
 /// the last chunk was sent.
 #[test]
-fn a_snapshot_is_sent_once_however_long_its_receiver_works_on_it() {
+fn a_snapshot_is_not_resent_while_a_slow_receiver_is_still_installing_it() {
     let mut sim = alone(EngineKind::Memory, 2, 6 * MIB, |_, _| ());
     sim.world.wire().set_rate(sim.host(1), sim.host(2), None);
     sim.start(2);

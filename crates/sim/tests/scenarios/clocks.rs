@@ -68,7 +68,7 @@ fn a_node_detects_a_jump_of_its_own_clock_immediately() {
 
 /// The whole cluster sleeps, as on a laptop that is closed.
 #[test]
-fn keys_expire_by_the_time_that_passed_in_sleep() {
+fn time_during_which_all_nodes_are_suspended_counts_towards_key_expiry() {
     let mut sim = Sim::new(1, 3);
     assert_eq!(sim.ask(2, &["SET", "session", "alice", "EX", "3600"]).0, ok());
     assert_eq!(sim.ask(2, &["SET", "later", "v", "EX", "36000"]).0, ok());

@@ -75,7 +75,7 @@ fn is_replaced_by_another(harm: impl Fn(DiskControl<'_>, &Path)) {
 /// That write was misdirected. The next start mistook it for a write torn by a power failure, and
 /// voted without the missing entries.
 #[test]
-fn a_member_whose_recovery_write_is_misdirected_does_not_vote_without_its_entries() {
+fn a_misdirected_disk_write_during_log_recovery_loses_no_acknowledged_write() {
     let mut served = 0;
     for seed in 1..=8 {
         let mut sim = Sim::new(seed, 3);

@@ -63,7 +63,7 @@ fn writes_beyond_the_memory_limit_all_succeed_and_leave_the_cache_nearly_full() 
 }
 
 #[test]
-fn scripts_and_forwarded_pipelines_that_exceed_the_reserve_wait_and_are_not_refused() {
+fn bursts_of_large_scripts_and_forwarded_writes_get_no_oom_error_under_allkeys_lru() {
     let script = "return(redis.call('SETRANGE',KEYS[1],100000,'x'))";
     for engine in ENGINES {
         let (mut sim, _) = limited(engine);
@@ -92,7 +92,7 @@ fn scripts_and_forwarded_pipelines_that_exceed_the_reserve_wait_and_are_not_refu
 }
 
 #[test]
-fn lru_keeps_keys_that_are_read_only_on_a_follower_even_across_an_election() {
+fn lru_keeps_keys_that_only_a_followers_clients_read_even_across_an_election() {
     for engine in ENGINES {
         let (mut sim, _) = limited(engine);
         choose(&mut sim, "allkeys-lru");

@@ -178,7 +178,7 @@ fn each_node_tells_its_subscribers_once_of_a_new_leader_and_closes_no_connection
 }
 
 #[test]
-fn a_script_cannot_announce_another_master() {
+fn a_script_cannot_publish_to_the_switch_master_channel() {
     let mut sim = Sim::new(4, 3);
     let listener = Client::of(&mut sim, 1, &[&["SUBSCRIBE", "+switch-master"]]);
     let script = "return redis.call('PUBLISH', '+switch-master', 'quorate a 1 b 2')";

@@ -81,7 +81,7 @@ fn subscribers_on_different_nodes_get_each_keyspace_event_once_during_a_split() 
 }
 
 #[test]
-fn commands_scripts_and_requests_reach_a_shard_on_other_machines() {
+fn a_node_forwards_commands_and_scripts_to_a_shard_that_it_does_not_host() {
     let (mut sim, value) = (with_a_far_shard(), "\0".repeat(1_199_999) + "v");
     let asked = [1, 4].map(|number| subscribe(&mut sim, number, "news"));
     sim.run_for(SECOND / 10);

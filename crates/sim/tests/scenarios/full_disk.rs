@@ -154,7 +154,7 @@ fn commands_fail_promptly_if_one_voter_is_down_and_another_is_full() {
 }
 
 #[test]
-fn a_follower_with_a_full_disk_renews_leases_across_a_leader_change() {
+fn lease_keepalives_through_a_follower_with_a_full_disk_survive_a_leader_change() {
     for seed in 1..4 {
         let (mut sim, leader, full) = with_member_without_space(seed);
         let granted = sim.ask(leader, &["VKV.LEASE", "GRANT", "5", "ID", "7"]).0;
@@ -243,7 +243,7 @@ fn a_follower_whose_state_has_filled_its_disk_recovers_after_the_data_is_deleted
 
 /// The entry that no longer fits on the follower's disk pops a job for the follower's client.
 #[test]
-fn a_follower_with_a_full_disk_loses_no_job_and_is_given_no_more_jobs() {
+fn a_full_disk_follower_loses_no_popped_element_and_its_blpop_clients_are_skipped() {
     let (leader, follower) = (1, 2);
     // Only the follower never compacts its log.
     let size_logs = move |spec: &NodeSpec, config: &mut Config| {

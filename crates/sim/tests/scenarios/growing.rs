@@ -312,7 +312,7 @@ fn new_shards_start_on_different_leaders_and_keep_them() {
 }
 
 #[test]
-fn a_busy_slot_gets_a_shard_of_its_own() {
+fn an_operator_can_split_one_slot_into_its_own_shard_under_load() {
     let sim = &mut three(3, 2, |_, _| ());
     let mut load = Load::start(sim);
     let busy = slot(load.tags[3].as_bytes());
@@ -417,7 +417,7 @@ fn more_than_half_full(shards: u16) -> Sim {
 }
 
 #[test]
-fn a_first_split_without_enough_memory_is_refused_unless_forced_on_a_cache() {
+fn a_first_split_without_enough_memory_needs_both_force_and_an_eviction_policy() {
     let sim = &mut more_than_half_full(0);
     is_refused(sim, "GROW 2 FORCE", "`quorate config set max-memory 24mb`");
     OpenConnection::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
@@ -504,7 +504,7 @@ fn splits_are_refused_during_an_import() {
 }
 
 #[test]
-fn a_shard_without_memory_for_a_copy_is_split_by_size_onto_new_nodes() {
+fn a_split_refused_for_lack_of_memory_succeeds_after_new_nodes_join() {
     let sim = &mut more_than_half_full(1);
     is_refused(
         sim,

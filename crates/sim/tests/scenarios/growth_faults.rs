@@ -317,7 +317,7 @@ fn a_member_that_applies_a_split_late_serves_no_stale_read() {
 }
 
 #[test]
-fn a_stuck_child_shards_slots_return_only_by_adoption_and_no_key_is_lost() {
+fn a_stuck_splits_slots_return_to_the_parent_with_all_keys_but_never_by_timeout() {
     assert!(no_timeout_gives_slots_back(1) && an_adoption_finds_all_keys(1));
 }
 

@@ -208,7 +208,7 @@ fn a_damaged_voter_gets_its_vote_back_although_the_policy_would_give_it_none() {
 }
 
 #[test]
-fn leadership_returns_to_its_zone_unless_the_clock_is_wrong_or_an_operator_moved_it() {
+fn leadership_moves_to_the_preferred_zone_except_after_clock_skew_or_a_transfer() {
     let mut sim = in_zones(1, 0, |_| (), slowly);
     sim.world.jump_clock(sim.host(2), 60_000);
     assert_eq!(order(&mut sim, "POLICY lead-in z2"), ok());
@@ -255,7 +255,7 @@ fn a_member_list_full_of_unreachable_spares_still_admits_a_new_node() {
 }
 
 #[test]
-fn zones_and_a_policy_wait_for_the_end_of_an_upgrade() {
+fn zones_and_member_policies_are_unavailable_until_all_members_are_upgraded() {
     let mut sim = in_zones(
         1,
         0,

@@ -21,7 +21,7 @@ fn counted(work: &mut dyn FnMut()) {
 }
 
 #[test]
-fn frequent_commands_are_answered() {
+fn the_instruction_count_workload_runs_with_and_without_shards() {
     for (shards, suffix) in [(0, ""), (2, "/shards")] {
         for name in run_workload(shards) {
             println!("\ncounted {name}{suffix} {}", CLIENTS * PIPELINE);

@@ -200,7 +200,7 @@ fn a_cut_in_one_direction_takes_the_links_down_and_healing_brings_them_back() {
 
 /// A process that was paused must not mistake its own pause for silence from its peers.
 #[test]
-fn links_survive_a_pause_that_is_shorter_than_the_silence_allowed() {
+fn peer_links_survive_a_process_pause_shorter_than_the_link_timeout() {
     let mut pair = HostPair::new(5);
     pair.world.pause(pair.hosts[0], Duration::from_secs(1), quorate_sim::world::Pause::Process);
     pair.run_for(Duration::from_secs(3));

@@ -262,7 +262,7 @@ fn waiting_for_a_long_write_does_not_count_towards_a_disk_reads_timeout() {
 /// allowed if there are other members, because one of them may already have applied the write and
 /// replied.
 #[test]
-fn where_there_is_no_other_member_no_read_waits_for_a_long_write() {
+fn on_a_single_node_other_clients_reads_do_not_wait_for_a_slow_write() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
     let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
     let only = sim.leader().unwrap();
@@ -410,7 +410,7 @@ fn a_read_of_a_large_collection_between_writes_delays_no_other_client() {
 
 /// A read of some thousand records does not wait for a read of all of them.
 #[test]
-fn a_medium_scan_does_not_wait_for_a_scan_of_all_keys() {
+fn a_scan_of_5000_keys_does_not_wait_for_a_running_keys_command() {
     let look = |spec: &mut NodeSpec| {
         let env = spec.env.clone();
         spec.env.tasks = Arc::new(SlowLanes(SlowTasks(env, TAKES), &["long-reads"]));
@@ -516,7 +516,7 @@ fn snapshot_in_the_midst(engine: EngineKind) {
 }
 
 #[test]
-fn nodes_that_join_during_a_long_entry_are_not_given_the_same_number() {
+fn nodes_that_join_while_a_slow_log_entry_is_applied_get_distinct_node_ids() {
     let look = |spec: &mut NodeSpec| {
         spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), &["long-entries"]));
     };

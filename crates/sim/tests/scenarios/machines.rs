@@ -81,7 +81,7 @@ fn the_smallest_nodes_memory_limit_applies_until_it_has_been_dead_for_30_seconds
 }
 
 #[test]
-fn one_shard_of_a_cache_fills_the_smallest_machine_until_another_needs_the_memory() {
+fn a_cache_shard_may_fill_the_smallest_node_until_another_shard_needs_the_memory() {
     let mut sim = with_limits([4, 4, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
     let held = |sim: &mut Sim| {
@@ -158,7 +158,7 @@ fn a_leader_with_the_disk_engine_limits_a_cache_by_its_size_in_memory() {
 }
 
 #[test]
-fn the_largest_shard_of_a_full_cache_keeps_a_new_lock() {
+fn volatile_lru_does_not_evict_a_new_key_with_a_short_ttl_from_the_largest_shard() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     write_most(&mut sim, TAGS[0]);
@@ -242,7 +242,7 @@ fn stale_data_on_a_returning_node_causes_no_eviction() {
 }
 
 #[test]
-fn a_replica_counts_towards_its_node_for_as_long_as_its_configuration_exists() {
+fn a_shard_replica_shares_its_nodes_memory_budget_until_its_config_is_dropped() {
     let mut sim = with_limits([1, 1, 1]);
     let more = [3, 4].map(|shard| sim.node(2).config_of_shard(ShardId(shard)));
     sim.group = ShardId(1);

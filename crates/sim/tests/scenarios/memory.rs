@@ -98,7 +98,7 @@ fn at_the_memory_limit_a_script_may_move_a_job_but_not_add_a_job() {
 }
 
 #[test]
-fn scripts_that_delete_first_may_exceed_maxmemory_until_the_reserve_is_used_up() {
+fn scripts_that_delete_before_writing_may_exceed_maxmemory_by_a_bounded_amount() {
     let grow = "redis.call('RPOP', 'jobs') return redis.call('SETRANGE', KEYS[1], 499999, 'x')";
     for engine in ENGINES {
         let (mut sim, nodes) = limited(engine);
@@ -122,7 +122,7 @@ fn scripts_that_delete_first_may_exceed_maxmemory_until_the_reserve_is_used_up()
 }
 
 #[test]
-fn short_commands_that_create_much_data_are_refused_by_their_total_size() {
+fn commands_like_setbit_and_copy_count_the_data_they_create_against_maxmemory() {
     let value = "v".repeat(1 << 20);
     for (engine, number) in ENGINES.into_iter().flat_map(|engine| [(engine, 1), (engine, 2)]) {
         for line in [
@@ -286,7 +286,7 @@ fn blocked_clients_that_an_entry_left_unserved_are_served_before_later_pops() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_leader_that_refuses_or_skips_blocked_clients_left_unserved_by_an_entry_is_found() {
+fn planted_bugs_that_refuse_or_skip_clients_still_blocked_after_a_push_are_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     for bug in [PlantedBug::AttemptRefusedBehindPush, PlantedBug::LeftClientsOvertaken] {
@@ -357,7 +357,7 @@ fn a_blocked_client_is_served_although_writes_before_the_push_got_oom_errors() {
 }
 
 #[test]
-fn writes_continue_while_many_blocked_clients_are_refused() {
+fn a_del_does_not_wait_until_many_woken_xreadgroup_clients_have_got_oom_errors() {
     const CLIENTS: usize = 60;
     let (mut sim, [leader, _]) = limited(EngineKind::Memory);
     send(&mut sim, leader, (1..=5000).map(|n| format!("XADD s {n}-0 f v")));

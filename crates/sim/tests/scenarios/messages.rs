@@ -142,7 +142,7 @@ fn a_subscriber_is_disconnected_if_a_node_dies_with_an_unsent_message() {
 }
 
 #[test]
-fn a_pause_that_outlasts_the_backlog_disconnects_the_subscriber_before_any_later_message() {
+fn a_subscriber_whose_paused_node_missed_messages_is_disconnected_and_sees_no_gap() {
     let (mut sim, [leader, paused, _]) = cluster(1);
     let (subscriber, mut sent) = (Client::of(&mut sim, paused, NEWS), Vec::new());
     sim.world.pause(sim.host(paused), 50 * SECOND, Pause::Machine);

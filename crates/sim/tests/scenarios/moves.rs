@@ -137,7 +137,7 @@ fn info(sim: &mut Sim, number: u64, section: &str) -> String {
 }
 
 #[test]
-fn a_balance_includes_a_node_that_has_just_started() {
+fn a_rebalance_plans_shard_moves_to_a_node_that_has_just_restarted() {
     let mut sim = placed(1, &[4], |_, _| ());
     sim.stop(4, KillMode::Process);
     sim.run_for(Duration::from_secs(1));
@@ -178,7 +178,7 @@ fn four_shards_go_from_three_machines_to_six_and_back() {
 }
 
 #[test]
-fn a_balance_uses_the_machines_that_have_just_joined() {
+fn a_rebalance_moves_shards_to_nodes_that_have_just_joined() {
     let mut sim = placed(1, &[], |_, _| ());
     [4, 5, 6].into_iter().for_each(|number| join(&mut sim, number));
     sim.until("they have joined", |sim| members(sim).len() == 6);
@@ -205,7 +205,7 @@ fn repeat(sim: &mut Sim, number: usize, words: &[&str]) -> Rc<Cell<i64>> {
 }
 
 #[test]
-fn a_wait_for_one_replica_is_not_held_up_by_a_member_that_leaves_its_machine() {
+fn the_wait_command_is_not_delayed_while_shard_replicas_move_to_other_nodes() {
     let mut sim = placed(1, &[4, 5, 6], |_, _| ());
     // Fixed latencies, because the simulated network otherwise delays some messages by 200 ms.
     let latency = Duration::from_micros(500);
@@ -432,7 +432,7 @@ fn a_stalled_shard_move_is_shown_in_status_and_raises_an_alarm_until_it_resumes(
 }
 
 #[test]
-fn moves_that_cannot_end_are_cancelled() {
+fn an_operator_can_cancel_stalled_and_running_shard_moves() {
     let mut sim = move_to_machines_that_are_cut_off();
     assert!(sim.cluster.watch().layout().unwrap().moves.iter().any(|it| it.begun_in != 0));
     assert_eq!(order(&mut sim, "CANCEL"), ok());

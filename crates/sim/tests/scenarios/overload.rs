@@ -132,7 +132,7 @@ fn a_second_bulk_load_gets_a_fair_share_although_the_first_is_already_queued() {
 }
 
 #[test]
-fn a_bulk_load_fills_the_link_to_a_distant_majority() {
+fn a_bulk_load_uses_the_full_bandwidth_of_high_latency_links_to_the_followers() {
     const ROUNDS: usize = 1000;
     for hops in [0, 1] {
         let mut sim = cluster(6, EngineKind::Memory, 0);

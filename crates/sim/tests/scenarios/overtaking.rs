@@ -110,7 +110,7 @@ fn data_that_expires_during_a_long_entry_is_not_returned() {
 }
 
 #[test]
-fn a_backup_waits_for_a_long_entry() {
+fn a_backup_includes_a_committed_log_entry_that_is_still_being_applied() {
     let (mut sim, leader, follower) = during_a_long_entry(EngineKind::Memory, &[]);
     let committed = sim.status(leader).commit;
     assert!(sim.back_up(follower).unwrap() >= committed);

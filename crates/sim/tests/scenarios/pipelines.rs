@@ -143,7 +143,7 @@ fn a_read_after_a_forwarded_write_sees_writes_acknowledged_to_other_clients_mean
 }
 
 #[test]
-fn where_writes_are_refused_the_reads_between_them_are_answered() {
+fn pipelined_reads_succeed_between_writes_that_a_full_disk_refuses() {
     let look = |spec: &mut quorate_sim::cluster::NodeSpec| {
         spec.engine = EngineKind::Disk;
         spec.sizes.segment_bytes = 1024 * 1024;

@@ -96,7 +96,7 @@ fn left_of_two(seed: u64, fault: Fault) -> Frame {
 }
 
 #[test]
-fn nothing_more_is_popped_for_a_client_whose_node_learns_late_that_it_was_served() {
+fn blpop_pops_only_one_element_if_its_follower_learns_of_the_commit_late() {
     for fault in [Fault::Killed, Fault::CutOff] {
         for seed in RACE_SEEDS {
             assert_eq!(left_of_two(seed, fault), Frame::Int(1), "{fault:?}, seed {seed}");

@@ -175,7 +175,7 @@ fn three_voters_remain_and_writes_resume_whichever_disks_fill_up() {
 }
 
 #[test]
-fn the_shards_keep_their_majority_if_the_spare_dies_when_it_gets_its_vote() {
+fn shards_keep_their_majority_if_a_spare_dies_right_after_its_promotion_to_voter() {
     for layout in [Layout::Sharded, Layout::Placed] {
         let mut sim = with_a_spare(layout);
         let (watch, deadline) = (sim.cluster.watch(), sim.world.now() + LONG);

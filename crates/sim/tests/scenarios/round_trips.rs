@@ -156,7 +156,7 @@ fn serve(sim: &mut Sim, at: u64, waits: &str, lines: &[&str]) -> (TimedReply, Ve
 }
 
 #[test]
-fn a_waiting_client_is_answered_with_the_commit_of_the_push_and_before_a_later_pop() {
+fn brpop_is_served_by_the_commit_of_the_push_and_before_a_later_lpop() {
     let (push, pop) = (
         "EVAL return(redis.call('RPUSH',KEYS[1],'a')) 1 q",
         "EVAL return(redis.call('LPOP',KEYS[1])) 1 q",
@@ -305,7 +305,7 @@ fn a_blocked_client_with_a_pop_in_progress_gets_no_second_pop() {
 }
 
 #[test]
-fn a_follower_whose_client_waits_for_changes_hears_of_each_commit_at_once() {
+fn a_follower_with_a_blocked_xread_client_learns_of_each_commit_at_once() {
     let (mut sim, [leader, follower]) = apart(EngineKind::Memory);
     for pause in (0..6).map(|nth| Duration::from_millis(1500 + nth * 17)) {
         let count = round_trips(|| {
@@ -340,7 +340,7 @@ fn read_in_a_minority_of_five() -> Frame {
 }
 
 #[test]
-fn a_leader_and_a_follower_that_are_no_quorum_answer_no_read() {
+fn a_follower_partitioned_into_a_minority_with_the_old_leader_serves_no_stale_read() {
     let read = read_in_a_minority_of_five();
     assert!(read == bulk("new") || is_not_applied(&read), "{read:?}");
 }

@@ -224,7 +224,7 @@ fn no_command_of_a_forwarded_batch_runs_after_the_batch_is_reported_as_refused()
 
 /// Kills the leader at one moment after another while a script's effects are staged.
 #[test]
-fn a_staged_script_takes_effect_wholly_and_once_although_its_leader_fails() {
+fn a_script_spanning_many_log_entries_is_atomic_and_applied_at_most_once_on_a_crash() {
     const FILL: &str = "for i = 1, 50 do redis.call('RPUSH', KEYS[1], string.rep('j', 99)) end
         return redis.call('LLEN', KEYS[1])";
     let mut interrupted = 0;
@@ -250,7 +250,7 @@ fn a_staged_script_takes_effect_wholly_and_once_although_its_leader_fails() {
 }
 
 #[test]
-fn idle_workers_and_scripts_that_only_read_add_nothing_to_the_log() {
+fn polling_an_empty_list_by_command_or_script_adds_nothing_to_the_raft_log() {
     const POLL: &[&str] = &["EVAL", "return redis.call('LPOP', KEYS[1])", "1", "{q}mail"];
     let mut sim = Sim::new(1, 3);
     sim.look_at("{q}mail");

@@ -74,7 +74,7 @@ fn harm(sim: &Sim, number: u64) {
 }
 
 #[test]
-fn a_member_whose_scrub_finds_log_damage_stops_for_repair_once_a_majority_remains() {
+fn a_member_whose_scrub_finds_log_damage_stops_only_if_the_others_form_a_majority() {
     let (mut sim, _) = sim();
     let leader = sim.leader().unwrap();
     let (damaged, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);

@@ -136,7 +136,7 @@ fn an_acl_change_reaches_a_shard_although_the_node_that_began_it_has_died() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn nodes_that_act_on_stale_state_or_fail_to_act_are_found() {
+fn planted_bugs_that_remove_nodes_on_stale_state_or_skip_acl_copies_are_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
     for (bug, play, property) in [
@@ -209,7 +209,7 @@ fn shard_leaders_move_to_the_node_with_the_clients_and_spread_out_when_idle() {
 }
 
 #[test]
-fn the_leader_zone_takes_precedence_over_the_clients() {
+fn shard_leaders_move_to_the_preferred_zone_rather_than_to_the_node_with_clients() {
     let mut sim = in_zones(1, 0, |spec| spec.shards = 3, |_, _| ());
     write_through(&mut sim, 2, 8);
     let zone = sim.status(1).members.into_iter().find(|node| node.id == "n3").unwrap().zone;
@@ -220,7 +220,7 @@ fn the_leader_zone_takes_precedence_over_the_clients() {
 }
 
 #[test]
-fn shard_leadership_ignores_the_clients_with_direct_routing() {
+fn with_direct_routing_shard_leaders_do_not_move_to_the_node_with_the_clients() {
     let adjust = |_: &_, config: &mut quorate_node::Config| {
         config.cluster_mode = true;
         config.cluster_direct_routing = true;

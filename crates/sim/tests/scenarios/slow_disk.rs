@@ -48,7 +48,7 @@ fn leadership_leaves_a_slow_disk_and_does_not_come_back_while_it_is_slow() {
 /// The node begins as a follower or as the leader. A leader has already proposed the first renewal
 /// when it notices the stall.
 #[test]
-fn a_node_with_a_stalled_disk_renews_leases_through_the_leader() {
+fn a_node_with_a_stalled_disk_forwards_lease_keepalives_to_the_leader() {
     for seed in 1..9 {
         let engine = if seed > 4 { EngineKind::Disk } else { EngineKind::Memory };
         let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
@@ -156,7 +156,7 @@ fn leadership_does_not_circulate_if_the_disk_of_every_leader_degrades() {
 
 /// After a start, the log begins with a small segment while the next one is still being created.
 #[test]
-fn a_large_write_right_after_a_start_waits_for_a_large_enough_segment() {
+fn a_large_write_right_after_startup_waits_for_a_large_enough_log_segment() {
     for seed in 1..4 {
         let mut sim =
             Sim::with(seed, 1, |_| (), |_, config| config.segment_bytes = 64 * 1024, |_| ());

@@ -246,7 +246,7 @@ fn a_split_interrupts_only_blocking_commands_whose_keys_move_to_the_new_shard() 
 }
 
 #[test]
-fn a_split_ends_whenever_the_power_of_all_machines_fails() {
+fn a_split_completes_after_all_nodes_lose_power_at_any_step() {
     let rounds = if std::env::var_os("QUORATE_TEST_ALL").is_some() { 200 } else { 12 };
     for seed in 0..rounds {
         println!("seed {seed}");
@@ -324,7 +324,7 @@ fn a_cancelled_split_can_be_repeated_with_the_same_child_shard_id() {
 }
 
 #[test]
-fn the_parent_adopts_the_slots_of_a_child_that_cannot_begin() {
+fn an_operator_can_return_the_slots_of_a_leaderless_child_shard_to_its_parent() {
     for engine in ENGINES {
         let mut sim = with_keys(4, 3, engine, 1);
         plan(&mut sim, FIRST);

@@ -14,7 +14,7 @@ use crate::sim::{Sim, ok};
 /// Seed 23 of profile `members`: the only voter was the leader, had no node to transfer leadership
 /// to, and stayed forever, although the operator was told that the replacement had succeeded.
 #[test]
-fn the_only_voter_is_replaced_like_any_other() {
+fn replacing_the_only_voter_hands_over_leadership_and_data_and_stops_the_old_node() {
     let waits = |spec: &NodeSpec, config: &mut Config| {
         if spec.number == 2 {
             config.entrance = JoinMode::Wait;

@@ -122,7 +122,7 @@ fn old_voters_restarted_after_a_takeover_accept_no_write_and_stop_permanently() 
 }
 
 #[test]
-fn a_region_that_was_only_cut_off_stops_when_one_of_its_members_can_be_reached() {
+fn after_a_takeover_all_partitioned_old_voters_stop_once_one_of_them_is_reachable() {
     for reached in OLD {
         let mut sim = regions(reached, [3, 1], |_, config| config.secret = Secret::default());
         cut(&sim, 4, &OLD);
@@ -207,7 +207,7 @@ fn a_second_take_over_stops_both_earlier_clusters() {
 }
 
 #[test]
-fn starting_voters_delay_the_election_only_for_a_missing_learner_in_another_zone() {
+fn restarted_voters_delay_the_election_only_for_an_absent_learner_in_another_zone() {
     for (voters, zone) in [(1, "far"), (3, "far"), (1, "near"), (1, ""), (3, "")] {
         let mut sim = regions(1, [voters, 1], move |_, config| {
             if config.learner {
@@ -224,7 +224,7 @@ fn starting_voters_delay_the_election_only_for_a_missing_learner_in_another_zone
 }
 
 #[test]
-fn voters_that_start_also_wait_for_a_spare_in_a_zone_that_may_not_vote() {
+fn restarted_voters_delay_the_election_for_an_absent_spare_in_a_non_voting_zone() {
     let mut sim = regions(1, [3, 1], |_, _| ());
     assert_eq!(order(&mut sim, "POLICY vote-in near"), ok());
     assert_eq!(order(&mut sim, "PROMOTE n4"), ok());

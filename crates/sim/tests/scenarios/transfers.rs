@@ -39,7 +39,7 @@ fn transfer_with_stall(
 /// The example of `Store::transfer_leadership`. The new voter had discarded the leader's clock, so
 /// it either ignored the transfer or raised its term without requesting votes.
 #[test]
-fn a_voter_that_has_just_joined_takes_over_at_the_first_attempt() {
+fn a_leadership_transfer_to_a_newly_joined_voter_succeeds_at_the_first_attempt() {
     for seed in 1..=12 {
         let mut sim = Sim::new(seed, 2);
         // The new voter compares the clocks at its next tick.

@@ -303,7 +303,7 @@ impl Fixture {
 }
 
 #[test]
-fn every_data_command_has_a_test_call() {
+fn the_event_loop_blocking_tests_cover_every_read_and_write_command() {
     let rows = command::all().filter(|spec| spec.flags.has(Flags::READ | Flags::WRITE));
     let is_missing = |name: &&str| !calls().any(|call| call.split(' ').next() == Some(name));
     assert_eq!(Vec::from_iter(rows.map(|spec| spec.name).filter(is_missing)), [""; 0]);

@@ -103,7 +103,7 @@ fn is_no_auth(frame: &Frame) -> bool {
 }
 
 #[test]
-fn each_node_alone_requires_a_password_that_was_acknowledged_just_before_a_power_failure() {
+fn a_password_set_just_before_a_power_failure_is_enforced_even_without_a_quorum() {
     for (seed, engine, shards) in RUNS {
         let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
         assert_eq!(sim.ask(1, &["SET", "secret", "v"]).0, ok());
@@ -120,7 +120,7 @@ fn each_node_alone_requires_a_password_that_was_acknowledged_just_before_a_power
 }
 
 #[test]
-fn only_connections_that_are_older_than_the_password_keep_their_access_without_it() {
+fn only_connections_opened_before_a_password_was_set_keep_access_without_auth() {
     const PAUSE: Duration = Duration::from_secs(12);
     for (seed, engine, shards) in RUNS {
         let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());

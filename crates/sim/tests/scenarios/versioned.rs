@@ -333,7 +333,7 @@ fn an_idle_cluster_writes_nothing_once_its_leases_and_its_history_are_gone() {
 }
 
 #[test]
-fn a_cluster_of_an_older_format_writes_nothing_and_tells_a_watcher_why() {
+fn an_older_cluster_format_cancels_watches_with_upgrade_advice_and_writes_no_entry() {
     let mut sim = cluster(1, EngineKind::Memory, |config| {
         (config.formats, config.history_time) = (Formats { highest: 2, ..config.formats }, SECOND);
     });

@@ -48,7 +48,7 @@ fn a_full_store_evicts_no_versioned_key_and_lets_clients_free_its_memory() {
 }
 
 #[test]
-fn a_client_that_waits_for_changes_skips_the_changes_to_other_keys() {
+fn a_blocking_vkv_changes_call_skips_changes_to_other_keys() {
     let mut sim = Sim::new(1, 3);
     // Write more changes than a single read examines.
     send(&mut sim, 1, (0..1200).map(|n| format!("VKV.PUT other {n}")));

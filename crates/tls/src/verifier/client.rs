@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_of_version_1_is_useless_without_its_key() {
+    fn an_x509_v1_client_certificate_is_rejected_with_the_wrong_private_key() {
         let ca = data("authority.pem");
         let roots = read_trust(&ca, &read(&ca).unwrap()).unwrap().roots;
         let wrong = Err(rustls::CertificateError::BadSignature.into());

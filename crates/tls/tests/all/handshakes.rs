@@ -166,7 +166,7 @@ fn a_client_without_tls_fails_the_handshake() {
 }
 
 #[test]
-fn new_files_are_loaded_once_the_certificate_and_key_match() {
+fn a_renewed_certificate_is_loaded_only_once_the_key_file_matches() {
     run(async {
         let (env, network) = (env(), Network::new());
         let dir = tempfile::tempdir().unwrap();
@@ -220,7 +220,7 @@ fn a_missing_empty_or_mismatched_certificate_or_key_file_is_refused() {
 }
 
 #[test]
-fn files_saved_on_other_systems_are_accepted() {
+fn pem_files_with_a_byte_order_mark_crlf_and_extra_spaces_are_accepted() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
         let other = |name: &str| {

@@ -45,7 +45,7 @@ fn other_content(cluster: &Cluster, node: usize, sha: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_restore_merges_every_layout_into_a_cluster_that_can_grow_and_split_again() {
+fn an_unsharded_restore_merges_all_shards_into_a_cluster_that_can_be_split_again() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let old = Cluster::with_flags(1, &with_archive(place));

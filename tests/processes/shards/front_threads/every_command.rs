@@ -27,7 +27,7 @@ fn calls_of(entry: &Value) -> Vec<String> {
 }
 
 #[test]
-fn every_command_is_answered_on_a_moved_connection_and_in_its_transaction() {
+fn every_redis_command_gets_a_reply_on_a_front_thread_inside_and_outside_multi() {
     let mut cluster = alone(&[THREADS, SHARDS].concat());
     let addr = cluster.addr(0);
     let table: Vec<Value> = cluster.ask(0, &["COMMAND"]);

@@ -21,7 +21,7 @@ const NO_PERMISSION: &str = "NOPERM No permissions to access a key";
 const RACES: usize = 5;
 
 #[test]
-fn a_connection_keeps_its_state_when_it_moves_in_either_direction() {
+fn a_connection_keeps_its_state_when_it_moves_between_main_and_front_threads() {
     let (certificate, key) = (tls::file("server.pem"), tls::file("server.key"));
     let flags = ["--tls", "allow", "--tls-cert", &certificate, "--tls-key", &key];
     let mut cluster = alone(&[THREADS, SHARDS, &flags].concat());

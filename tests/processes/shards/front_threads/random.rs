@@ -55,7 +55,7 @@ fn run_phase(cluster: &Cluster, random: &mut Random, is_finished: impl Fn() -> b
 }
 
 #[test]
-fn moving_connections_stay_linearizable_during_kills_user_changes_splits_and_shutdowns() {
+fn connections_that_switch_threads_stay_linearizable_during_splits_and_restarts() {
     let mut cluster = three_machines(THREADS);
     let mut random = Random::new(cluster.seed());
     let configure =

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_config_change_uses_the_highest_next_version_and_none_for_older_members() {
+    fn a_config_change_sends_the_highest_next_version_only_to_members_that_report_one() {
         let replies = [
             ("n1", r#"{"settings":[],"next_version":7}"#),
             ("n2", r#"{"settings":[],"warning":null}"#),

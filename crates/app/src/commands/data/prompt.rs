@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_and_subcommands_are_completed_in_the_case_of_the_line() {
+    fn tab_completion_of_commands_and_subcommands_keeps_the_typed_letter_case() {
         let one = |at, name: &str| (at, vec![name.to_owned()]);
         assert_eq!(completions("hgeta"), one(0, "hgetall "));
         assert_eq!(completions("SLOWLOG L"), one(8, "LEN "));

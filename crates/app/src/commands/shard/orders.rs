@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_balance_counts_the_moves_that_did_not_complete() {
+    fn shard_balance_counts_the_planned_moves_that_did_not_complete() {
         let to = |name: Option<&str>| Move { to: name.map(str::to_owned), ..Move::default() };
         let planned = [Some("a"), Some("b"), None].map(to);
         let listed = |names: [&str; 2]| {
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_commands_become_operations_and_invalid_ones_fail() {
+    fn shard_grow_split_and_adopt_arguments_are_parsed_into_layout_changes_or_rejected() {
         let split = |slots: &str| Some(LayoutChange::Split(slots.parse().unwrap()));
         assert_eq!(ordered("grow 8 --force"), Some(LayoutChange::Grow { shards: 8, force: true }));
         assert_eq!(ordered("split --slots 9,1-3"), split("1-3,9"));

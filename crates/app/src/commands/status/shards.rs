@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shard_table_shows_all_for_an_undivided_namespace_and_explains_large_terms() {
+    fn the_shard_table_prints_all_as_the_slots_of_a_namespace_and_explains_huge_terms() {
         let plain = table_of(&[("0-16383", None, 3)]);
         assert!(plain.contains("1 0-16383 none 3 ") && !plain.contains("split"), "{plain}");
         let split =

@@ -210,7 +210,7 @@ mod tests {
     /// Key patterns do not restrict a command without keys. If this test finds a new command that
     /// can affect other applications, deny the command in `within_prefix`.
     #[test]
-    fn each_command_without_keys_that_a_prefix_allows_was_reviewed() {
+    fn a_prefix_restricted_application_user_may_run_only_reviewed_keyless_commands() {
         let user = user_with(&Preset::Application.rules(&["a:*".to_owned()]));
         let mut allowed = Vec::new();
         for spec in command::all() {

@@ -193,7 +193,7 @@ fn an_error_names_the_directive_and_gives_advice_without_quoting_secrets() {
 }
 
 #[test]
-fn a_member_advertises_the_listener_for_all_protocols_unless_a_port_is_specified() {
+fn the_advertised_client_port_defaults_to_the_port_of_the_listen_setting() {
     let auth_config = AuthConfig { password: true, cluster_secret: true, insecure: false };
     for (advertise, client) in [("h", "h:7400"), ("h:6379", "h:6379")] {
         let variables = [("listen", "0.0.0.0:7400"), ("join", "x"), ("advertise", advertise)];

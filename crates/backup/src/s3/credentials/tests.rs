@@ -127,7 +127,7 @@ fn settings_override_variables_and_variables_override_profiles() {
 }
 
 #[test]
-fn a_profile_has_region_endpoint_and_style_and_other_services_do_not_count() {
+fn an_aws_profile_supplies_the_region_endpoint_and_addressing_style_for_s3_only() {
     let config = "[default]\nregion = r\nendpoint_url = http://localhost:1\nca_bundle = /no\n\
                   [profile a]\nservices = mine\nendpoint_url = http://localhost:2\n\
                   s3 =\n  addressing_style = virtual\n  region = no\nregion = after\n\

@@ -49,7 +49,7 @@ fn written_batches_survive_a_restart() {
 }
 
 #[test]
-fn groups_do_not_see_each_other() {
+fn raft_groups_that_share_a_log_keep_separate_indexes_and_terms_after_a_restart() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     for group in [7, 3, 9] {
@@ -67,7 +67,7 @@ fn groups_do_not_see_each_other() {
 }
 
 #[test]
-fn batches_that_wait_become_one_write_and_one_fsync() {
+fn log_batches_queued_behind_a_disk_write_share_one_write_and_one_fsync() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     // Polling the log lets the file worker create the spare segment.
@@ -87,7 +87,7 @@ fn batches_that_wait_become_one_write_and_one_fsync() {
 }
 
 #[test]
-fn a_batch_that_nobody_waits_for_is_written_with_the_next_one() {
+fn a_log_batch_without_sync_is_written_with_the_next_synced_batch_or_flush() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 3, 1));
@@ -149,7 +149,7 @@ fn a_suppressed_wake_up_loses_no_completion_and_does_not_count_as_disk_latency()
 }
 
 #[test]
-fn polling_or_a_queued_batch_cancels_the_suppression_of_the_completion_wake_up() {
+fn polling_the_log_or_queuing_another_write_re_enables_a_suppressed_wake_up() {
     for submits in [false, true] {
         let fixture = Fixture::new();
         let (mut log, count, waker) = writing(&fixture);
@@ -166,7 +166,7 @@ fn polling_or_a_queued_batch_cancels_the_suppression_of_the_completion_wake_up()
 }
 
 #[test]
-fn an_append_at_or_below_the_last_index_replaces_the_rest() {
+fn an_append_at_an_existing_index_replaces_that_entry_and_all_later_entries() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 10, 1));
@@ -182,7 +182,7 @@ fn an_append_at_or_below_the_last_index_replaces_the_rest() {
 }
 
 #[test]
-fn a_gap_is_refused_and_changes_nothing() {
+fn an_append_that_skips_an_index_is_refused_and_leaves_the_log_unchanged() {
     let (mut log, _) = Fixture::new().open().unwrap();
     write(&mut log, entries(1, 4, 1));
     let refused = log.submit(entries(5, 6, 1)).unwrap_err();
@@ -209,7 +209,7 @@ fn a_batch_larger_than_a_segment_is_refused() {
 }
 
 #[test]
-fn a_purge_removes_whole_segments_but_no_state() {
+fn a_purge_deletes_old_segments_but_keeps_the_hard_state_and_later_entries() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     write(&mut log, hard(7, 2, 0));

@@ -222,7 +222,7 @@ fn a_failed_fsync_closes_the_log_until_a_restart() {
 }
 
 #[test]
-fn pages_that_a_failed_fsync_left_in_the_cache_are_written_again_before_they_count() {
+fn recovery_makes_entries_durable_that_a_failed_fsync_left_only_in_the_page_cache() {
     let fixture = Fixture::new();
     let mut oracle = Oracle::default();
     let (mut log, ..) = open(&fixture).unwrap();

@@ -114,7 +114,7 @@ fn a_zeroed_or_garbled_block_anywhere_is_harmless_or_noticed() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_last_durable_record_is_damage_and_not_a_tear() {
+fn a_flipped_bit_in_the_last_durable_record_is_corruption_and_not_a_torn_write() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 2, 1));

@@ -43,7 +43,7 @@ fn a_full_disk_is_reported_before_anything_is_proposed() {
 }
 
 #[test]
-fn votes_have_space_on_a_full_disk() {
+fn votes_are_stored_durably_on_a_full_disk() {
     let (fixture, mut log, last) = full_world();
     for term in 2..5 {
         write(&mut log, hard(term, 3, last));
@@ -55,7 +55,7 @@ fn votes_have_space_on_a_full_disk() {
 }
 
 #[test]
-fn service_resumes_when_there_is_space_again() {
+fn the_log_accepts_entries_again_once_the_full_disk_has_free_space() {
     let (fixture, mut log, _) = full_world();
     fixture.disk.set_capacity(u64::MAX);
     assert!(!log.has_space(40), "not asked again at every call");
@@ -96,7 +96,7 @@ fn all_entries_for_which_space_was_granted_fit_on_a_full_disk() {
 }
 
 #[test]
-fn a_batch_without_space_waits_and_is_not_lost() {
+fn appends_to_a_full_disk_wait_for_free_space_and_are_not_lost() {
     let (fixture, mut log, last) = full_world();
     let mut tickets = Vec::new();
     for index in last + 1..last + 30 {
@@ -113,7 +113,7 @@ fn a_batch_without_space_waits_and_is_not_lost() {
 }
 
 #[test]
-fn a_write_refused_in_allocated_space_is_tried_again() {
+fn a_write_that_fails_with_disk_full_in_a_preallocated_segment_is_retried() {
     let fixture = Fixture::new();
     let mut oracle = Oracle::default();
     let (mut log, ..) = open(&fixture).unwrap();

@@ -79,7 +79,7 @@ fn an_idle_log_zero_fills_the_next_segment_without_throttling() {
 }
 
 #[test]
-fn an_entry_that_needs_the_next_segment_has_it_completed_at_once() {
+fn the_next_segment_is_prepared_at_once_when_an_entry_needs_the_space() {
     let fixture = fixture();
     let (mut log, _) = rotated(&fixture);
     let bytes = log.batch_bytes_max() - 100;

@@ -71,14 +71,14 @@ proptest! {
     }
 
     #[test]
-    fn a_header_with_a_flipped_bit_is_no_header(header in header(), here in place(), bit in 0_usize..512) {
+    fn a_flipped_header_bit_is_detected(header in header(), here in place(), bit in 0_usize..512) {
         let mut bytes = header.encode(here);
         bytes[bit / 8] ^= 1 << (bit % 8);
         assert_eq!(Header::decode(&bytes, here), None);
     }
 
     #[test]
-    fn random_bytes_are_no_records(bytes in vec(any::<u8>(), 0..3000), offset in 0_u32..4000) {
+    fn garbage_yields_no_records(bytes in vec(any::<u8>(), 0..3000), offset in 0_u32..4000) {
         let name = SegmentDescriptor { id: 1, salt: 2, bytes: 4096, end: None };
         let walk = SegmentScan::new(&bytes, name.place(offset), None);
         assert!(walk.records.is_empty() && !walk.has_content());
@@ -98,7 +98,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_no_manifest_or_segment_header(bytes in vec(any::<u8>(), 0..400)) {
+    fn random_bytes_are_rejected_as_manifest_or_header(bytes in vec(any::<u8>(), 0..400)) {
         assert_eq!(Manifest::decode(Path::new("m"), &bytes).unwrap(), None);
         assert_eq!(read_header(Path::new("s"), &bytes).unwrap(), None);
     }

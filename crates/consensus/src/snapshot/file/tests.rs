@@ -137,7 +137,7 @@ fn a_snapshot_round_trips_in_pieces_of_any_size() {
 }
 
 #[test]
-fn pieces_that_are_changed_or_too_few_or_too_many_are_damage() {
+fn a_modified_truncated_or_overlong_snapshot_is_reported_as_damaged() {
     let whole = encoded(&SnapshotMetadata::default(), &vec![1; 2 * CHUNK_BYTES]);
     let is_damage =
         |bytes: &[u8]| matches!(from_pieces(bytes, CHUNK_BYTES), Err(SnapshotError::Damage { .. }));

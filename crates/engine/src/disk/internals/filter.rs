@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_in_parts_has_all_keys_and_rules_out_most_others() {
+    fn a_partitioned_bloom_filter_has_no_false_negatives_and_few_false_positives() {
         let dir = tempfile::tempdir().unwrap();
         let counter = SequenceNumberCounter::default;
         let tree = Config::new(dir.path(), counter(), counter()).open().unwrap();

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use super::*;
 
 #[test]
-fn a_record_on_disk_is_cold_until_it_is_fetched() {
+fn a_memory_only_read_is_deferred_until_the_record_is_prefetched() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);
@@ -77,7 +77,7 @@ fn a_record_fetched_before_a_change_is_not_cached() {
 }
 
 #[test]
-fn replaced_records_are_read_once_even_if_the_cache_is_full() {
+fn records_to_be_overwritten_are_read_from_disk_once_even_if_the_cache_is_full() {
     let dir = tempfile::tempdir().unwrap();
     // The record cache has space for about 480 of the 1000 records.
     let options = DiskOptions::with_cache(1 << 20);
@@ -138,7 +138,7 @@ fn prefetching_large_values_respects_the_memory_limit() {
 }
 
 #[test]
-fn held_records_survive_cache_evictions_until_they_are_released() {
+fn pinned_prefetched_records_survive_cache_eviction_until_released() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, model) = cold(dir.path());
     let mut keys: Vec<_> = model.keys().cloned().collect();
@@ -260,7 +260,7 @@ fn a_range_prefetched_backwards_serves_both_directions_from_memory() {
 }
 
 #[test]
-fn records_read_before_a_flush_ended_are_not_held() {
+fn a_prefetch_result_that_predates_a_flush_is_rejected_as_stale() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, model) = cold(dir.path());
     let key = model.keys().next().unwrap().clone();

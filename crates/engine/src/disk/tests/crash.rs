@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_crash_loses_whole_batches_and_none_that_was_durable() {
+fn a_crash_never_leaves_a_partial_write_batch_or_loses_a_durable_one() {
     let mut homes: Vec<(usize, tempfile::TempDir)> = Vec::new();
     let homes = RefCell::new(&mut homes);
     let factory = DiskFactory::new(SMALL);

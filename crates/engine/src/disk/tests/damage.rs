@@ -99,7 +99,7 @@ fn last(bytes: &[u8], mark: &[u8]) -> Option<usize> {
 }
 
 #[test]
-fn no_memory_is_reserved_for_a_count_with_a_flipped_bit() {
+fn a_corrupt_length_field_is_detected_before_memory_is_allocated_for_it() {
     let contents = |bytes: &[u8]| Some(last(bytes, b"TOC!")? + 4);
     let links = |bytes: &[u8]| {
         let section = last(bytes, b"linked_blob_files")? - 18;

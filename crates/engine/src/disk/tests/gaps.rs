@@ -90,7 +90,7 @@ fn whoever_takes_the_nearest_records_passes_none_of_them_many_times(way: Directi
 }
 
 #[test]
-fn gaps_found_by_a_view_serve_the_engine_and_the_next_view() {
+fn tombstone_ranges_found_by_one_read_view_are_skipped_by_later_views() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = queue(dir.path());
     loop {
@@ -126,7 +126,7 @@ fn first_and_last_do_not_scan_the_tombstones_in_the_middle_of_a_range() {
 }
 
 #[test]
-fn a_record_put_into_a_gap_is_found() {
+fn a_scan_finds_a_record_put_into_a_cached_tombstone_range() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = queue(dir.path());
     let keys: Vec<_> = (0..RECORDS).map(key).collect();

@@ -28,7 +28,7 @@ fn plain_key(key: u32) -> Vec<u8> {
 }
 
 #[test]
-fn overwriting_a_marked_key_needs_no_disk_read_but_getting_its_value_does() {
+fn a_key_with_a_presence_mark_needs_a_disk_read_for_a_get_but_not_an_overwrite() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = with_plain_records(dir.path(), 150);
     let only_replaced = |key| Prefetch { key, only_replaced: true };
@@ -141,7 +141,7 @@ fn a_new_key_is_put_without_a_disk_read() {
 }
 
 #[test]
-fn changes_of_an_open_batch_create_no_mark() {
+fn no_key_presence_mark_is_created_while_a_write_batch_is_open() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, _) = cold(dir.path());
     let key = b"plain or absent".to_vec();
@@ -215,7 +215,7 @@ fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
 }
 
 #[test]
-fn the_caches_are_resized_to_the_engines_share() {
+fn the_caches_shrink_when_the_memory_budget_is_divided_among_more_engines() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = fresh(dir.path(), DiskOptions { cache_bytes: 4 << 20, flush_bytes: 4 << 20 });
     let keys = Vec::from_iter((0..4000_u32).map(u32::to_be_bytes));

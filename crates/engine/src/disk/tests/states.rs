@@ -7,7 +7,7 @@ use std::path::Path;
 use super::*;
 
 #[test]
-fn the_newest_complete_state_is_opened_and_the_others_are_removed() {
+fn the_newest_complete_state_directory_is_opened_and_the_others_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     let factory = DiskFactory::new(SMALL);
     let names = || {

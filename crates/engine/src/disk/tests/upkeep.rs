@@ -8,7 +8,7 @@ use super::*;
 /// fjall-rs/fjall#288, #257: with flushes ahead of compaction, the number of sorted runs is
 /// bounded, and writers that wait for space get it.
 #[test]
-fn flushes_wait_for_compaction_but_compaction_never_waits() {
+fn flushes_stall_while_compaction_is_behind_and_resume_afterwards() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = fresh(dir.path(), DiskOptions { flush_bytes: 1024, ..SMALL });
     let mut compactions = Vec::new();
@@ -121,7 +121,7 @@ fn writes_proceed_every_second_during_a_compaction_step_of_four_minutes() {
 
 /// The tree holds the lock of its own lookups while it writes its manifest, for five syncs.
 #[test]
-fn lookups_and_scans_wait_for_no_change_of_the_tree() {
+fn lookups_and_scans_do_not_block_while_the_lsm_tree_is_locked_for_an_update() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);

@@ -53,7 +53,7 @@ fn the_event_classes_n_o_and_c_are_refused_in_cluster_format_2() {
 }
 
 #[test]
-fn events_emitted_while_listeners_are_lent_to_a_copy_are_published_afterwards() {
+fn events_are_delivered_after_listeners_return_from_a_read_only_keyspace_copy() {
     let mut play = heard();
     play.say("SET k v");
     assert_eq!(play.events(), "new k, set k");

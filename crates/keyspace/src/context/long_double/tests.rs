@@ -9,7 +9,7 @@ fn sum(one: &str, two: &str) -> Option<String> {
 }
 
 #[test]
-fn sums_are_those_of_redis() {
+fn long_double_addition_gives_the_same_text_as_redis() {
     let cases = [
         ("0.1", "0.2", "0.3"),
         ("10.50", "0.1", "10.6"),

@@ -84,7 +84,7 @@ fn kv_restore_kv_load_and_restore_piece_produce_the_same_value() {
 }
 
 #[test]
-fn a_rejected_piece_changes_nothing_and_a_piece_after_the_expiry_removes_the_key() {
+fn restore_piece_changes_nothing_on_error_and_deletes_the_key_if_already_expired() {
     play_on(
         TestKeyspace::in_format(3),
         &[

@@ -76,7 +76,7 @@ fn sort_by_nosort_keeps_the_order_of_the_collection() {
 }
 
 #[test]
-fn a_key_that_expires_between_entries_counts_as_missing() {
+fn sort_by_and_get_treat_an_expired_external_key_as_missing() {
     play(&[
         ("RPUSH l 1 2", "2"),
         ("SET w1 9 PX 50", "OK"),

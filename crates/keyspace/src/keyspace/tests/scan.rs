@@ -155,7 +155,7 @@ fn a_client_that_stores_cursors_as_doubles_gets_every_key_once() {
 }
 
 #[test]
-fn a_scan_can_alternate_with_members_of_an_older_version_with_finer_cursors() {
+fn a_scan_alternating_between_current_and_version_0_1_0_cursors_finds_every_key() {
     let (mut play, keys) = with_keys("", 300);
     let mut found = scan_all(|cursor, call| {
         let line = format!("SCAN {cursor} COUNT 1");

@@ -49,7 +49,7 @@ fn a_full_idempotency_table_drops_its_oldest_requests_first() {
 }
 
 #[test]
-fn a_reply_too_large_to_keep_is_lost_but_the_request_is_not_repeated() {
+fn retrying_a_request_whose_reply_was_too_large_to_store_returns_an_error() {
     let value = Bytes::from(vec![b'x'; VALUE_BYTES_MAX]);
     let one = Reply::Bulk(value.clone());
     let two = Reply::Array(vec![Reply::Bulk(value.clone()), Reply::Bulk(value)]);

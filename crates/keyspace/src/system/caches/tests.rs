@@ -66,7 +66,7 @@ fn every_policy_finds_a_few_cache_keys_among_many_others() {
 }
 
 #[test]
-fn non_cache_keys_are_not_reported_as_evictable_while_cache_keys_are_counted() {
+fn evictable_bytes_exclude_non_cache_keys_even_before_the_cache_key_count_finishes() {
     let mut play = TestKeyspace::in_format(5);
     play.say("EVICTION.SET maxmemory-policy allkeys-random");
     play.say("MSET c:1 v job:1 v job:2 v job:3 v");
@@ -78,7 +78,7 @@ fn non_cache_keys_are_not_reported_as_evictable_while_cache_keys_are_counted() {
 }
 
 #[test]
-fn a_cache_key_without_a_ttl_is_kept_only_under_a_volatile_policy() {
+fn a_cache_key_without_a_ttl_counts_as_non_evictable_only_under_a_volatile_policy() {
     let mut play = TestKeyspace::in_format(5);
     play.run("CACHE.ADD 0 c:");
     for key in ["job", "c:lasting", "c:expiring"] {

@@ -50,7 +50,7 @@ fn tend(play: &mut TestKeyspace, time: Duration) {
 }
 
 #[test]
-fn the_usage_table_shrinks_with_the_keys_and_keeps_their_accesses() {
+fn shrinking_the_key_access_table_preserves_recorded_accesses() {
     let (large, hash) = (AccessTable::new(false).resized_for(100_000), KeyHash::of(0, b"hot"));
     large.begin(hash);
     assert!(large.fits(100_000) && large.fits(50_000) && !large.fits(10_000));
@@ -192,7 +192,7 @@ fn a_key_that_was_created_and_evicted_aborts_a_transaction_that_watched_its_abse
 }
 
 #[test]
-fn object_reports_local_key_usage_but_never_within_an_entry() {
+fn object_idletime_and_freq_report_local_accesses_except_inside_a_log_entry() {
     let mut play = under("allkeys-lru");
     say(&mut play, "SET k v");
     tend(&mut play, Duration::from_secs(3));
@@ -216,7 +216,7 @@ fn object_reports_local_key_usage_but_never_within_an_entry() {
 }
 
 #[test]
-fn reads_are_reported_to_other_members_but_writes_are_not() {
+fn key_reads_but_not_writes_are_sent_to_other_nodes_to_update_idle_times() {
     let [mut one, mut other] = ["allkeys-lru"; 2].map(under);
     for play in [&mut one, &mut other] {
         each(play, "SET k# v", 2);

@@ -435,7 +435,7 @@ fn after_a_split_the_root_group_has_the_versioned_keys_and_the_shard_the_redis_k
 }
 
 #[test]
-fn the_record_has_its_documented_bytes() {
+fn the_record_of_foreign_slots_and_key_counts_has_its_documented_bytes() {
     let mut play = TestKeyspace::in_format(4);
     play.say("MSET a 1 b 2");
     play.entry(|keyspace| keyspace.count_keys(&[of_slots(&range(0, 0x1fff), true)]));

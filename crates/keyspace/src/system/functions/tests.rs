@@ -88,7 +88,7 @@ fn functions_may_move_between_libraries_that_are_replaced_together() {
 }
 
 #[test]
-fn a_malformed_command_is_an_error() {
+fn a_malformed_function_put_is_a_syntax_error_and_stores_nothing() {
     let (mut play, sha) = (TestKeyspace::in_format(3), "0".repeat(SHA_DIGITS));
     for rest in ["KEEP", "APPEND a", "APPEND a 0 code listing", &format!("APPEND a {sha} code x")] {
         assert_eq!(play.run(&format!("FUNCTION.PUT {rest}")), Reply::syntax(), "{rest}");

@@ -145,7 +145,7 @@ fn tombstones_are_swept_incrementally_after_two_retention_windows() {
 }
 
 #[test]
-fn the_record_has_its_documented_bytes() {
+fn the_housekeeping_state_record_has_its_documented_bytes() {
     let mut memory = Housekeeping { floor: 1, checkpoint: 2, checkpoint_ms: 3, sweep: None };
     let words = "000000000000000100000000000000020000000000000003";
     assert_eq!(hex(&memory.encode()), words);

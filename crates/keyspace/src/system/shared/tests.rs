@@ -68,7 +68,7 @@ fn a_shard_copies_the_cache_list_and_its_removal() {
 }
 
 #[test]
-fn a_shard_in_format_4_copies_neither_the_cache_list_nor_the_policy_that_relies_on_the_list() {
+fn a_format_4_shard_rejects_a_root_update_with_cache_prefixes_and_eviction_policy() {
     let (mut root, mut shard) = (TestKeyspace::in_format(5), TestKeyspace::in_format(4));
     root.run("CACHE.ADD 0 cache:");
     root.run("EVICTION.SET maxmemory-policy allkeys-lru");

@@ -116,7 +116,7 @@ fn a_large_sorted_set_stored_in_pieces_has_correct_ranks() {
 }
 
 #[test]
-fn a_result_is_refused_if_it_takes_too_much_memory_however_large_its_sources_are() {
+fn staging_fails_with_oom_based_on_the_size_of_the_result_not_of_the_source_keys() {
     let mut play = filled(2500);
     for (line, fits) in [
         ("ZUNIONSTORE to 1 z", false),
@@ -200,7 +200,7 @@ fn duplicate_or_out_of_order_stage_commands_do_not_corrupt_the_result() {
 }
 
 #[test]
-fn housekeeping_removes_an_object_that_was_dropped_or_has_lost_its_writer() {
+fn housekeeping_removes_a_staged_result_that_was_dropped_or_timed_out() {
     let mut play = filled(200);
     play.run("DEL l h");
     clean(&mut play);
@@ -216,7 +216,7 @@ fn housekeeping_removes_an_object_that_was_dropped_or_has_lost_its_writer() {
 }
 
 #[test]
-fn only_elements_that_a_command_reads_count_for_staging() {
+fn the_staging_size_estimate_counts_only_source_elements_that_the_command_reads() {
     let play = filled(200);
     for (line, elements) in [
         ("ZUNIONSTORE l 2 z s", 400),

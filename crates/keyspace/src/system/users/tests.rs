@@ -114,7 +114,7 @@ fn changes_to_users_in_a_dry_run_are_discarded() {
 }
 
 #[test]
-fn names_and_rules_have_a_limit() {
+fn an_overlong_user_name_or_acl_rule_text_is_refused() {
     let mut play = TestKeyspace::default();
     for (name, rules) in
         [("n".repeat(USER_NAME_BYTES_MAX + 1), 1), ("n".to_owned(), USER_BYTES_MAX + 1)]

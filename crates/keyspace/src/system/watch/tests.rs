@@ -166,7 +166,7 @@ fn lock(play: &mut TestKeyspace, revision: u64) -> WatchRef<'static> {
 }
 
 #[test]
-fn a_watch_on_a_lock_holds_until_the_holders_key_is_deleted() {
+fn a_watch_on_an_etcd_lock_stays_valid_until_the_lock_key_is_deleted() {
     let mut play = TestKeyspace::in_format(7);
     let first = lock(&mut play, 2);
     for line in ["VKV.PUT lock/1 proclaimed", "SET lock/1 unrelated", "FLUSHALL", "SWAPDB 0 1"] {
@@ -181,7 +181,7 @@ fn a_watch_on_a_lock_holds_until_the_holders_key_is_deleted() {
 }
 
 #[test]
-fn a_watch_on_a_lock_always_aborts_in_format_6() {
+fn a_watch_on_an_etcd_lock_always_aborts_the_transaction_in_format_6() {
     let mut play = TestKeyspace::in_format(6);
     let watch = lock(&mut play, 2);
     assert!(!holds(&mut play, watch));

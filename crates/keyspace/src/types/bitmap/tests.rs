@@ -93,7 +93,7 @@ fn bitop_is_correct_when_a_source_key_is_repeated_many_times() {
 }
 
 #[test]
-fn a_wrong_range_is_refused_whatever_the_key_holds() {
+fn bitcount_and_bitpos_reject_a_malformed_range_before_checking_the_key() {
     let mut play = TestKeyspace::in_format(3);
     play.say("SET string v");
     play.say("RPUSH list v");

@@ -24,7 +24,7 @@ fn colliding() -> [u32; 2] {
 }
 
 #[test]
-fn sets_of_any_sizes_are_intersected_and_subtracted_in_the_order_of_the_first() {
+fn set_intersection_and_difference_keep_the_order_of_the_first_set_at_any_size() {
     let [one, other] = colliding();
     let is_crowded = |n: &u32| hash(n.to_string().as_bytes()) < u32::MAX / 50;
     let sets: [Vec<u32>; 7] = [
@@ -63,7 +63,7 @@ fn sets_of_any_sizes_are_intersected_and_subtracted_in_the_order_of_the_first() 
 }
 
 #[test]
-fn similar_sets_are_merged_and_a_much_larger_set_is_only_probed() {
+fn sinter_scans_sets_of_similar_size_but_only_probes_a_much_larger_set() {
     let mut play = TestKeyspace::in_format(7);
     for (key, step) in [("all", 1), ("few", 25)] {
         let members = (0..5000).step_by(step).map(|n| format!(" {n}"));

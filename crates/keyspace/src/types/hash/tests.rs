@@ -178,7 +178,7 @@ fn a_large_hash_is_scanned_completely_despite_concurrent_changes() {
 }
 
 #[test]
-fn random_fields_of_a_large_hash_are_equally_likely_and_different_where_asked() {
+fn hrandfield_on_a_large_hash_is_uniform_and_distinct_for_a_positive_count() {
     let mut play = large(300);
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     for _ in 0..300 {

@@ -150,7 +150,7 @@ fn dense_registers_of_any_value_are_unpacked_counted_and_packed() {
 }
 
 #[test]
-fn a_count_is_computed_once_for_each_value_of_a_key() {
+fn pfcount_is_cached_until_the_value_of_the_key_changes() {
     for format in [6, 7] {
         let mut play = TestKeyspace::in_format(format);
         let count = |play: &TestKeyspace| {

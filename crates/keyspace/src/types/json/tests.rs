@@ -179,7 +179,7 @@ fn interruption(
 }
 
 #[test]
-fn long_commands_leave_the_event_loop_and_short_ones_do_not() {
+fn expensive_json_commands_are_deferred_off_the_event_loop_and_cheap_ones_are_not() {
     let mut play = with_document(&zeros(100_000));
     let large = format!("JSON.SET new $ {}", zeros(100_000));
     for line in ["JSON.GET k", "JSON.DEL k $..none", &large] {
@@ -206,7 +206,7 @@ fn an_expensive_dropindex_dd_is_deferred_to_a_worker_instead_of_failing() {
 }
 
 #[test]
-fn writes_that_multiply_their_input_respect_the_memory_limit() {
+fn json_writes_that_need_far_more_memory_than_their_input_stop_at_the_memory_limit() {
     let mut play = with_document(&format!("[[{}]]", zeros(1000)));
     let members = Vec::from_iter((0..1000).map(|name| format!(r#""{name}":null"#)));
     for line in [

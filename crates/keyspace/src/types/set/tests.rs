@@ -150,7 +150,7 @@ fn with_members(count: usize) -> TestKeyspace {
 }
 
 #[test]
-fn spop_removes_the_same_members_whether_or_not_the_batch_is_announced_ahead() {
+fn spop_removes_the_same_members_with_or_without_a_hint_of_upcoming_commands() {
     let (spop, args) = (command::spec(CommandId::Spop), OwnedArgs::new(["SPOP", "s"]));
     let digests = [false, true].map(|is_hinted| {
         let mut play = with_members(12_000);

@@ -188,7 +188,7 @@ fn zremrange_and_pop_commands_remove_the_selected_members() {
 }
 
 #[test]
-fn a_stored_range_replaces_the_destination() {
+fn zrangestore_replaces_the_destination_key() {
     play(&[
         ("ZADD z 1 a 2 b 3 c", "3"),
         ("SET to string", "OK"),
@@ -474,7 +474,7 @@ fn a_large_sorted_set_is_copied_renamed_combined_and_cleared() {
 }
 
 #[test]
-fn ranges_of_several_batches_are_removed_exactly() {
+fn zremrange_commands_remove_exactly_the_selected_thousands_of_members() {
     let mut play = large(8_000);
     assert_eq!(play.say("ZREMRANGEBYRANK z 100 2147"), "2048");
     assert_eq!(play.say("ZRANGE z 99 100"), r#"["member:99" "member:2148"]"#);

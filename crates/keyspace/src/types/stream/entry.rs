@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reply_has_the_id_and_fields_of_any_length() {
+    fn a_stream_entry_reply_contains_the_id_and_fields_of_any_length() {
         let fields: [&[u8]; 4] = [b"", &[7; 127], &[8; 128], &[9; 20_000]];
         let id = Reply::bulk(b"18446744073709551615-18446744073709551615");
         let expected = Reply::Array(vec![id, Reply::Array(fields.map(Reply::bulk).into())]);

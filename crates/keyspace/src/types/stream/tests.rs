@@ -61,7 +61,7 @@ fn entries_are_appended_and_read_in_ranges() {
 }
 
 #[test]
-fn ids_grow_whatever_the_clocks_say() {
+fn generated_stream_ids_increase_even_if_the_clock_is_behind_the_last_id() {
     let mut play = TestKeyspace::default();
     assert_eq!(play.say("XADD s * a 1"), format!("\"{START_MS}-0\""));
     assert_eq!(play.say("XADD s * a 1"), format!("\"{START_MS}-1\""));
@@ -81,7 +81,7 @@ fn ids_grow_whatever_the_clocks_say() {
 }
 
 #[test]
-fn entries_are_removed_by_id_from_the_beginning_or_all_at_once() {
+fn xdel_xtrim_and_xadd_trimming_remove_stream_entries() {
     play(&[
         ("XADD s 1 a 1", "\"1-0\""),
         ("XADD s 2 a 1", "\"2-0\""),
@@ -464,7 +464,7 @@ fn xinfo_reports_the_lag_of_groups() {
 }
 
 #[test]
-fn streams_move_are_copied_and_cleared_with_their_groups() {
+fn consumer_groups_are_renamed_copied_and_deleted_with_their_stream() {
     let mut play = TestKeyspace::default();
     for id in 1..=300 {
         play.say(&format!("XADD s {id} f v"));
@@ -553,7 +553,7 @@ fn the_lag_comes_back_to_zero_after_unread_entries_were_removed() {
 }
 
 #[test]
-fn a_group_has_never_read_more_than_was_added() {
+fn xgroup_entriesread_is_capped_at_the_number_of_entries_added() {
     let group = r#"[{"name" "g" "consumers" 0 "pending" 0 "last-delivered-id" "1-1" "entries-read" 1 "lag" 0}]"#;
     play_on(
         TestKeyspace::in_format(3),

@@ -24,7 +24,7 @@ fn set_and_get_give_back_every_byte() {
 }
 
 #[test]
-fn set_nx_and_xx_look_at_the_key_first() {
+fn set_nx_writes_only_a_missing_key_and_set_xx_only_an_existing_key() {
     play(&[
         ("SET k 1 XX", "nil"),
         ("EXISTS k", "0"),
@@ -55,7 +55,7 @@ fn set_get_returns_the_old_value_also_with_nx() {
 }
 
 #[test]
-fn set_takes_one_expiry_and_checks_it() {
+fn set_applies_expiry_options_and_rejects_conflicting_or_invalid_ones() {
     let invalid = "(Err) invalid expire time in 'set' command";
     play(&[
         ("SET k v EX 10", "OK"),
@@ -282,7 +282,7 @@ fn getrange_clamps_both_ends() {
 }
 
 #[test]
-fn counters_count_and_refuse_to_overflow() {
+fn incr_and_decr_commands_update_integers_and_reject_overflow() {
     let overflow = "(Err) increment or decrement would overflow";
     play(&[
         ("INCR n", "1"),

@@ -58,7 +58,7 @@ fn changes_in_databases(keyspace: &mut Keyspace) -> Vec<Change> {
 }
 
 #[test]
-fn a_copy_that_follows_the_changes_of_a_random_run_has_the_same_state() {
+fn replaying_the_change_feed_of_random_commands_reproduces_the_keyspace() {
     let (seed, mut keyspace) = (seed(), listened_to());
     // `None` for a key that must be read again.
     let mut copy = BTreeMap::<DbKey, Option<[Reply; 2]>>::new();
@@ -98,7 +98,7 @@ fn a_copy_that_follows_the_changes_of_a_random_run_has_the_same_state() {
 }
 
 #[test]
-fn every_write_of_a_key_names_an_event_for_it() {
+fn every_write_of_a_key_emits_a_keyspace_event_for_that_key() {
     let (mut rng, mut keyspace) = (TestRng(seed()), listened_to());
     let all_events = OwnedCall::new(["KEY.EVENTS", "EA"]).unwrap();
     for index in 1..=6000 {

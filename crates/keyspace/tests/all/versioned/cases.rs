@@ -44,7 +44,7 @@ fn a_key_that_one_revision_puts_and_deletes_has_both_events() {
 }
 
 #[test]
-fn a_lease_with_a_key_outside_of_the_given_patterns_is_neither_revoked_nor_shown() {
+fn lease_revoke_and_ttl_are_denied_if_an_attached_key_is_outside_the_within_globs() {
     let mut node = Node::in_memory();
     for line in ["VKV.LEASE GRANT 9 ID 5", "VKV.PUT a/1 v LEASE 5", "VKV.PUT b/1 v LEASE 5"] {
         node.say(line);
@@ -59,7 +59,7 @@ fn a_lease_with_a_key_outside_of_the_given_patterns_is_neither_revoked_nor_shown
 }
 
 #[test]
-fn an_import_keeps_revisions_and_shows_nothing_before_its_end() {
+fn an_etcd_import_preserves_revisions_and_refuses_reads_and_writes_until_it_ends() {
     let mut node = Node::on_disk();
     let step = |revision, step| Import { revision, step };
     let kv = |key: &'static str, lease| KeyValue {
@@ -116,7 +116,7 @@ fn recovery_advances_the_revision_further_the_more_time_was_lost() {
 }
 
 #[test]
-fn the_oldest_history_is_found_by_its_age_or_its_size() {
+fn vkv_history_returns_the_revision_to_compact_for_an_age_or_size_limit() {
     let mut node = Node::in_memory();
     // The revisions 2 to 11 are made at the seconds 2 to 11.
     (0..10).for_each(|_| drop(node.run(&Put::new("k", vec![0; 10_000]))));
@@ -177,7 +177,7 @@ fn a_recovery_renews_every_lease() {
 }
 
 #[test]
-fn matching_the_patterns_of_a_revocation_has_a_work_limit() {
+fn lease_revoke_is_denied_if_matching_its_within_patterns_exceeds_the_work_limit() {
     let mut node = Node::in_memory();
     lease_with(&mut node, 1, 2000, 0);
     let costly = format!("VKV.LEASE REVOKE 1 WITHIN {}1/*", "*x ".repeat(10_000));

@@ -257,7 +257,7 @@ impl Fixture {
 }
 
 #[test]
-fn random_requests_are_answered_as_the_model_does_and_leave_nothing_behind() {
+fn random_etcd_requests_match_a_model_and_cleanup_leaves_no_stale_records() {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
     let seed = given.unwrap_or(1);
     println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace --test all versioned random");

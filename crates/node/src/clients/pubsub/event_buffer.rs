@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_resumes_at_another_member_in_the_middle_of_an_entry() {
+    fn a_keyspace_event_reader_can_resume_on_another_node_in_the_middle_of_a_log_entry() {
         let mut members = [EventBuffer::default(), EventBuffer::default()];
         members[1].skip_to(Index(1));
         add(&mut members[0], 1, 1, b"old");

@@ -405,7 +405,7 @@ fn the_pattern_index_agrees_with_a_linear_scan() {
 }
 
 #[test]
-fn a_long_search_runs_on_a_worker_and_later_messages_wait_behind_it() {
+fn slow_pattern_matching_runs_on_a_worker_thread_and_later_messages_wait_for_it() {
     let suffixes = patterns((0..5000).map(|team| format!("*:{team}")));
     let backtracking = patterns([format!("*{}:7", "a?".repeat(500))]);
     for (all, name) in [(suffixes, "a:7".to_owned()), (backtracking, "a".repeat(9000) + ":7")] {

@@ -31,7 +31,7 @@ fn written(keys: &[(&str, Option<ClientId>)]) -> KeyChanges {
 }
 
 #[test]
-fn a_reader_is_invalidated_once_and_a_noloop_writer_stays_tracked() {
+fn a_tracking_client_gets_one_invalidation_per_read_and_none_for_its_noloop_writes() {
     let mut tracking = Tracking::default();
     let [(one, one_queue), (other, other_queue)] = [(); 2].map(|()| register(&mut tracking));
     tracking.read(one, &[b"a", b"b"]);
@@ -70,7 +70,7 @@ fn lost_changes_a_snapshot_or_too_many_changes_invalidate_all_tracked_keys() {
 }
 
 #[test]
-fn the_entries_of_one_iteration_share_its_work_budget() {
+fn too_many_changes_in_one_event_loop_iteration_invalidate_all_tracked_keys() {
     let mut tracking = Tracking::default();
     let (id, queue) = register(&mut tracking);
     let half = written(&vec![("k", None); STEPS_MAX / 2]);

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thinned_file_boundaries_still_limit_file_size_after_a_day_without_uploads() {
+    fn pruning_planned_archive_file_boundaries_keeps_files_within_the_size_limit() {
         let mut marks = FileBoundaries::default();
         let bytes_each_second = 100_000;
         for second in 1..=86_400 {

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_flushes_is_rate_limited_and_the_largest_is_still_reported() {
+    fn flushdb_events_are_rate_limited_and_the_largest_flush_is_still_reported() {
         let mut flushes = FlushLimiter::default();
         let mut reported = Vec::new();
         let start = Mono(Duration::from_secs(5));

@@ -508,7 +508,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     #[test]
-    fn a_node_that_knows_too_few_clocks_may_not_lead() {
+    fn a_node_may_not_lead_without_recent_clock_readings_from_a_majority_of_voters() {
         assert!(classify_clock(1, &[], RECENT).may_lead(), "it is the majority");
         assert!(!classify_clock(2, &[], RECENT).may_lead());
         assert!(!classify_clock(3, &[], RECENT).may_lead());

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_a_fixed_encoding_and_round_trips() {
+    fn the_shard_status_table_has_a_fixed_encoding_and_round_trips() {
         let bytes = [
             &b"\x01o\x09\x01\x01a\x01\x02\x03\x04\x05\x06\x07\x01\x07\x01a\x0b\x08\x04"[..],
             b"\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\x01\x0f\x02\x01",

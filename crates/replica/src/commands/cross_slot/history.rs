@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stored_example_is_replaced_by_a_newer_request_but_not_by_a_log_replay() {
+    fn the_example_cross_slot_request_is_replaced_by_a_newer_one_but_not_by_log_replay() {
         let mut history = CrossSlotHistory::default();
         for (at_ms, text) in [(2000, "first"), (3000, "newer"), (1000, "older"), (4000, "")] {
             history.record("MSET", at_ms, || text.to_owned());

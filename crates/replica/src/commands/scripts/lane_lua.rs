@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_keeps_one_vm_for_each_replica_while_that_exists() {
+    fn a_thread_keeps_one_lua_vm_per_replica_until_the_replica_is_dropped() {
         let (one, other) = (LuaVmHandle::default(), LuaVmHandle::default());
         one.with(|lua| *lua = Some(Interpreter::new(Limits::default())));
         assert!(other.with(|lua| lua.is_none()));

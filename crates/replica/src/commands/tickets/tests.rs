@@ -94,7 +94,7 @@ fn a_blocked_pop_is_retried_when_an_older_pop_leaves_an_element_behind() {
 }
 
 #[test]
-fn only_the_awaited_type_unblocks_a_command_and_a_move_waits_on_its_source() {
+fn a_blocked_pop_wakes_only_for_its_data_type_and_blmove_only_for_its_source_key() {
     let mut play = QueueFixture::new();
     play.wait(10, NODE, "BLMOVE a b LEFT LEFT 0");
     play.wait(11, NODE, "BZPOPMIN a 0");

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delayed_entry_is_woken_and_proposed_when_the_delay_ends() {
+    fn the_group_commit_timer_wakes_the_node_and_ends_the_wait() {
         let woken = Arc::new(WakeFlag::default());
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_client_never_waits_for_itself() {
+    fn group_commit_never_delays_the_writes_of_a_single_client() {
         let mut cx = Context::from_waker(Waker::noop());
         let mut group_commit = GroupCommit::default();
         for _ in 0..10 {

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_renewals_and_changes_of_users_are_urgent_and_blocking_pops_cost_nothing() {
+    fn etcd_keepalives_and_acl_changes_are_urgent_and_blpop_has_no_admission_cost() {
         assert!(demand("VKV.LEASE KEEPALIVE 7").is_urgent && demand("ACL.DELETE u").is_urgent);
         assert!(!demand("SET k v").is_urgent && !demand("VKV.PUT k v").is_urgent);
         assert_eq!(demand("BLPOP q 0").cost, 0);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn generated_scripts_become_cheap_once_many_have_been_short() {
+    fn an_unseen_script_is_estimated_as_cheap_after_many_distinct_fast_scripts() {
         let mut estimates = CostEstimates::default();
         (0..100).for_each(|n| estimates.record(demand(&format!("EVAL {n} 0")).signature, 0));
         assert_eq!(estimates.get(demand("EVAL next 0"), 1 << 20), 0);

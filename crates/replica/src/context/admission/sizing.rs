@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_follows_changes_of_speed_and_distance_without_building_a_queue() {
+    fn the_admission_window_adapts_to_throughput_and_latency_without_building_a_queue() {
         let mut model = SimulatedLoad::default();
         for (rate, latency_ms) in [(200, 1), (20, 10), (50, 200), (10, 5)] {
             model.run(15, rate, latency_ms);

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn once_a_client_has_given_up_three_of_four_turns_go_to_the_newest_request() {
+    fn after_a_request_is_withdrawn_three_of_four_admissions_go_to_the_newest_request() {
         let mut turns = AdmissionQueue::default();
         let impatient = SharedSession::default();
         turns.push(flow("u", 0), 1000, impatient.clone());

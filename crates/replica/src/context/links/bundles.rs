@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_expires_before_the_leaders_write_ends_releases_nothing() {
+    fn delayed_appends_are_not_flushed_if_the_timer_expires_during_the_leaders_write() {
         let ((mut bundles, mut out), cx) = (holding(), &mut Context::from_waker(Waker::noop()));
         let clock = FixedClock(OVERDUE);
         assert!(!bundles.start_timer(Index(3), Duration::ZERO, &clock, cx), "it wakes nobody");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_with_clients_gets_every_append_at_once() {
+    fn appends_are_not_delayed_for_a_follower_that_serves_clients() {
         let mut both = holding();
         both.0.hurry(SPARE, START, &mut both.1);
         assert_eq!(both.1, [1, 2, 3]);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_held_back_when_the_prompt_follower_is_lost() {
+    fn delayed_appends_are_flushed_when_the_follower_without_a_delay_is_lost() {
         let (mut bundles, mut out) = holding();
         bundles.lose(NodeId(2), &FixedClock(Duration::ZERO), &mut out);
         assert_eq!(out, [1, 2, 3]);

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_ticket_queues_last_and_a_dropped_ticket_blocks_no_other() {
+    fn the_exclusive_work_queue_is_fifo_and_skips_dropped_waiters() {
         let line = ExclusiveWorkQueue::default();
         let (busy, leaving, waiting) = (line.join(), line.join(), line.join());
         drop(leaving);

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_total_includes_the_current_size_of_each_contribution_until_it_is_dropped() {
+    fn the_shared_byte_total_follows_resized_and_dropped_contributions() {
         let scale = SharedByteTotal::default();
         let (mut one, other) = (scale.put(10), scale.put(5));
         one.set(3);

@@ -84,7 +84,7 @@ fn with_eviction_a_replica_grows_only_into_memory_that_other_replicas_can_free()
 }
 
 #[test]
-fn the_root_group_evicts_only_as_much_as_the_learner_of_its_split_needs() {
+fn during_a_split_the_root_group_gives_up_only_the_memory_that_the_child_needs() {
     let neighbours = NodeUsageCounters::default();
     let (mut root, _) = member(&neighbours, true, 0);
     root.tell(data(990, true), 0);
@@ -97,7 +97,7 @@ fn the_root_group_evicts_only_as_much_as_the_learner_of_its_split_needs() {
 }
 
 #[test]
-fn memory_is_freed_for_a_new_member_until_it_is_loaded_but_not_for_a_replay() {
+fn other_replicas_yield_memory_to_an_incoming_snapshot_but_not_to_a_log_replay() {
     let neighbours = NodeUsageCounters::default();
     let (stays, mut other) = (member(&neighbours, false, 800), member(&neighbours, false, 0));
     other.0.on_tick(at(0), ReplicaFreshness::Behind);
@@ -158,7 +158,7 @@ fn a_leader_with_nothing_to_evict_may_use_the_free_memory_of_a_follower_at_once(
 }
 
 #[test]
-fn replicas_make_room_for_a_cut_off_replica_only_after_30_s_with_their_own_leader() {
+fn replicas_yield_memory_to_a_partitioned_replica_only_after_30_s_with_a_leader() {
     let neighbours = NodeUsageCounters::default();
     let (mut first, _second) = (member(&neighbours, false, 300), member(&neighbours, false, 300));
     let mut stuck = member(&neighbours, false, 0);

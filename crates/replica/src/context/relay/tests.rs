@@ -32,7 +32,7 @@ fn sessions_take_turns_and_each_has_one_read_in_flight() {
 }
 
 #[test]
-fn answers_and_failures_come_back_as_they_were_sent() {
+fn relayed_replies_and_errors_round_trip() {
     let answers = [
         Ok(Reply::Nil),
         Ok(Reply::bulk(b"\r\n\0\xff".as_slice())),

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_the_router_has_scoped_is_not_saved_for_resubmission() {
+    fn a_command_that_the_router_has_assigned_to_a_shard_is_not_saved_for_resubmission() {
         let call = OwnedCall::new(["SET", "k", "v"]).unwrap();
         let put = |out: &mut Vec<u8>| entry::put_command(out, &call.as_call());
         assert!(rejected(None, put).is_some());

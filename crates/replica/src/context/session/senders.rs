@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_keeps_its_sender_until_it_is_answered() {
+    fn the_audit_identity_of_a_command_is_kept_until_the_command_is_answered() {
         let mut senders = CommandUsers::default();
         for (addr, oldest, next) in [("a", 0, 0), ("b", 0, 2), ("c", 2, 5), ("d", 2, 5)] {
             let actor = Actor { protocol: "resp", addr: addr.to_owned(), user: None };

@@ -41,7 +41,7 @@ fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
 }
 
 #[test]
-fn later_writes_wait_for_a_write_that_runs_alone() {
+fn later_writes_of_a_session_wait_for_an_etcd_keepalive_that_runs_alone() {
     let session = SharedSession::default();
     let (first, second) = (go(&session, CommandKind::Write), go(&session, CommandKind::Write));
     let mut renewal = Vec::new();
@@ -137,7 +137,7 @@ fn a_full_buffer_pool_holds_back_only_large_replies_that_own_their_memory() {
 }
 
 #[test]
-fn read_replies_count_against_the_buffer_pool_while_writes_rebuild_their_value() {
+fn read_replies_count_against_the_buffer_pool_while_pipelined_writes_copy_the_value() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let session = SharedSession::weighing(pool.clone(), ReplyOwnership::Remade);
     let stored = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
@@ -291,7 +291,7 @@ fn repeating_a_read_also_repeats_the_later_reads_of_its_session() {
 }
 
 #[test]
-fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
+fn the_cost_of_a_script_is_unknown_until_one_of_its_calls_has_completed() {
     let session = SharedSession::default();
     session.set_window(Rc::default());
     let call = quorate_api::OwnedCall::new(["EVAL", "return 1", "0"]).unwrap();

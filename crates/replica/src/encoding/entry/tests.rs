@@ -50,7 +50,7 @@ fn a_transaction_comes_back_with_its_watches_and_commands() {
 }
 
 #[test]
-fn only_a_single_read_may_be_passed_to_the_leader() {
+fn a_relayed_read_must_be_one_read_command_or_one_read_only_transaction() {
     let part = |calls: &[&[&str]]| {
         let mut out = Vec::new();
         calls.iter().for_each(|parts| put_command(&mut out, &call(parts).as_call()));
@@ -80,7 +80,7 @@ fn only_a_single_read_may_be_passed_to_the_leader() {
 }
 
 #[test]
-fn a_forwarded_batch_is_counted_and_checked() {
+fn a_forwarded_batch_has_its_commands_counted_and_invalid_parts_rejected() {
     let mut out = Vec::new();
     put_once(&mut out, b"c", 1, 2);
     put_command(&mut out, &call(&["SET", "k", "v"]).as_call());

@@ -40,7 +40,7 @@ fn an_idle_follower_finds_out_that_its_forwarded_pop_was_lost_and_sends_it_again
 }
 
 #[test]
-fn a_client_whose_probe_was_lost_is_probed_again_and_served() {
+fn a_blocked_blpop_is_served_later_if_the_frames_after_a_push_are_lost() {
     let mut cluster = cluster();
     cluster.nodes[WORKER].command("BLPOP q 0");
     cluster.pass(500);

@@ -30,7 +30,7 @@ fn ask(world: &mut ReplicaFixture, requests: &[(Scope, &str)]) -> Vec<Answer> {
 }
 
 #[test]
-fn a_request_for_data_that_the_shard_does_not_own_is_not_applied_and_not_remembered() {
+fn a_request_for_keys_of_another_shard_is_rejected_and_has_no_effect() {
     let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
     let shards = Some(GroupShardingRole::Shard(Ownership {
         shard: ShardId(2),

@@ -64,7 +64,7 @@ fn a_stale_read_that_arrives_before_the_commit_notification_sees_the_write() {
 }
 
 #[test]
-fn a_stale_read_that_joins_a_wait_also_sees_the_write_before_it() {
+fn a_stale_read_waits_for_the_latest_announced_commit_even_if_another_read_waits() {
     let mut cluster = cluster();
     run(&mut cluster, READER, "GET k");
     cluster.nodes[LEADER].replica.local.links.commits.on_tick(Mono(Duration::MAX));

@@ -142,7 +142,7 @@ fn reads_in_a_write_batch_change_neither_the_digest_nor_the_counters() {
 }
 
 #[test]
-fn reads_come_back_from_a_batch_as_they_were() {
+fn reads_embedded_in_a_write_batch_are_extracted_unchanged() {
     let lines: [&[&str]; 3] = [&["GET k"], &["GET a", "GET b"], &["MGET a b c"]];
     let placed = between(&lines.map(|lines| (1, lines)));
     assert_eq!(placed.cut(), lines.map(part));

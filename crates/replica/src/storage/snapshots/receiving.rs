@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nearly_full_node_accepts_a_snapshot_of_one_shard_but_not_of_half_its_limit() {
+    fn a_nearly_full_node_has_memory_for_a_shard_snapshot_but_less_than_half_its_limit() {
         let limit: u64 = 8 << 30;
         let shard = (limit + reserve(limit)) / 16;
         assert!((shard..limit / 2).contains(&memory_max_beside(15 * shard, limit, 0)));

@@ -78,7 +78,7 @@ fn a_repair_moves_only_replicas_on_the_ineligible_node_and_reports_lack_of_capac
 }
 
 #[test]
-fn only_a_leaving_node_gives_up_a_vote_without_a_replacement() {
+fn without_a_spare_repair_removes_a_leaving_voter_but_keeps_an_ineligible_voter() {
     for (eligibility, left) in
         [(Eligibility::Ineligible as fn(_) -> _, 1), (Eligibility::Leaving, 0)]
     {

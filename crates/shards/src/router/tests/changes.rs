@@ -77,7 +77,7 @@ fn only_the_moved_keys_of_a_connection_fail_if_the_child_never_serves() {
 }
 
 #[test]
-fn a_flush_overtaken_by_a_write_during_an_unnoticed_split_is_not_retried() {
+fn flushall_rejected_by_a_split_is_not_retried_after_a_later_write_has_applied() {
     let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     world.cluster.split(&split(&world));
@@ -165,7 +165,7 @@ fn a_client_cache_is_invalidated_at_each_route_change_and_tracking_continues() {
 }
 
 #[test]
-fn the_first_stale_read_at_another_member_is_linearizable() {
+fn the_first_stale_read_after_a_switch_to_another_replica_is_made_linearizable() {
     let mut world = Fixture::new(1, 1);
     let stale = Consistency::Stale { max_staleness: None };
     let mut client = world.open();

@@ -50,7 +50,7 @@ fn after_unnoticed_split(bytes: usize) -> (Fixture, Client) {
 }
 
 #[test]
-fn each_route_change_visits_a_queued_request_at_most_twice() {
+fn the_router_examines_a_queued_request_at_most_twice_per_route_change() {
     const COUNT: usize = PIPELINE_COMMANDS_MAX;
     let quarter = ["SET a 1", "SET b 1", "GET a", "GET b"].repeat(COUNT / 16);
     let mut world = Fixture::new(1, 1);
@@ -208,7 +208,7 @@ fn a_session_that_was_idle_during_the_first_split_drains_the_root_group() {
 }
 
 #[test]
-fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
+fn an_acl_change_overtaken_by_the_first_split_waits_for_the_new_shard() {
     let mut world = Fixture::new(1, 0);
     let mut client = world.open();
     let first = split(&world);
@@ -227,7 +227,7 @@ fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
 }
 
 #[test]
-fn a_change_of_users_that_is_applied_before_the_router_starts_waits_for_the_new_shard() {
+fn an_acl_change_applied_before_the_router_starts_waits_for_the_new_shard() {
     let mut world = Fixture::new(1, 0);
     let mut client = world.open();
     let first = split(&world);

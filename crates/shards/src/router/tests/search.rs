@@ -149,7 +149,7 @@ fn a_search_follows_its_index_through_a_split() {
 }
 
 #[test]
-fn a_location_found_during_an_outage_is_used_until_a_duplicate_appears() {
+fn an_index_location_cached_in_an_outage_is_used_until_a_second_shard_has_the_index() {
     let world = &mut eight_shards(1);
     let client = &mut world.open();
     set_indexes(world, &["{a}", "{b}"]);

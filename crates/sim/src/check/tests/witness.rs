@@ -47,7 +47,7 @@ fn register_without_revisions_is_checked_by_search() {
 }
 
 #[test]
-fn real_time_across_keys_is_checked() {
+fn reads_that_violate_real_time_order_across_keys_are_found() {
     // Each key is consistent on its own. However, the first read saw the second write, and the
     // later read missed the first write.
     let lines = [

@@ -68,7 +68,7 @@ impl Case {
 const NONE: [&str; 0] = [];
 
 #[test]
-fn a_refused_token_never_appears_and_an_unknown_token_appears_at_most_once() {
+fn a_refused_write_must_not_appear_and_an_indeterminate_write_may_appear_once() {
     let (mut case, [a, b]) = Case::new(ContainerKind::Log);
     case.ask("c1", ContainerOp::Put(a), RequestOutcome::Refused("TRYAGAIN".into()));
     case.ask("c1", ContainerOp::Put(b), unknown());

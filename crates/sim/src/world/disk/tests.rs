@@ -78,7 +78,7 @@ fn killed_process_leaves_its_unsynced_bytes_to_the_kernel() {
 }
 
 #[test]
-fn unsynced_names_are_kept_or_lost() {
+fn a_file_in_an_unsynced_directory_may_or_may_not_survive_a_power_failure() {
     let mut found = BTreeSet::new();
     for seed in 0..100 {
         let (mut world, host, env) = world(seed);

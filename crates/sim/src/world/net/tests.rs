@@ -142,7 +142,7 @@ fn killed_process_breaks_its_connections_and_refuses_new_ones() {
 }
 
 #[test]
-fn reset_waits_for_a_cut_link_without_any_events() {
+fn a_connection_reset_waits_for_a_cut_link_to_heal_without_busy_polling() {
     let (mut world, server, client, journal) = echo(1);
     world.run_for(seconds(2));
     world.wire().cut(server, client);

@@ -85,7 +85,7 @@ fn elements_whose_reply_is_only_partly_written_return() {
 }
 
 #[test]
-fn a_pipeline_that_takes_and_releases_a_lock_leaves_one_token_whenever_its_client_closes() {
+fn a_pipelined_blpop_and_rpush_leave_exactly_one_element_if_the_client_disconnects() {
     let mut sim = Sim::new(2, 3);
     sim.ask(1, &["RPUSH", "lock", "token"]);
     // The first reply of the second pipeline fills the socket, so the pop's reply is never written.
@@ -156,7 +156,7 @@ fn blpop_is_delivered_after_a_25_second_outage_but_undone_after_60_seconds() {
 }
 
 #[test]
-fn a_frozen_node_gets_no_stream_entry_and_delays_other_writes_only_once() {
+fn xreadgroup_clients_of_a_paused_node_are_skipped_and_delay_only_one_xadd() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     let [frozen, living] = others(leader);
@@ -187,7 +187,7 @@ fn with_a_distant_follower() -> (Sim, u64, u64) {
 }
 
 #[test]
-fn a_distant_worker_keeps_its_turn_without_slowing_down_pushes() {
+fn a_blpop_client_on_a_distant_follower_keeps_its_turn_without_slowing_pushes() {
     let (mut sim, leader, distant) = with_a_distant_follower();
     let mut times = Vec::new();
     for _ in 0..20 {
@@ -266,7 +266,7 @@ fn an_element_popped_on_a_remote_shard_is_delivered_or_requeued_after_a_partitio
 }
 
 #[test]
-fn an_element_that_was_lost_on_a_link_returns_to_the_shard_that_has_its_key_after_a_split() {
+fn an_undelivered_pop_is_requeued_on_the_shard_that_owns_the_key_after_a_split() {
     let mut sim = with_a_far_shard();
     sim.ask(1, &["RPUSH", KEY, "job"]);
     far_end(&mut sim);
@@ -314,7 +314,7 @@ fn a_key_that_an_undelivered_pop_emptied_returns_with_its_expiry_time() {
 }
 
 #[test]
-fn a_dead_node_takes_no_job_that_is_pushed_after_its_last_message_has_arrived() {
+fn a_frozen_nodes_blpop_takes_no_element_pushed_after_the_nodes_last_message() {
     let (mut sim, leader, distant) = with_a_distant_follower();
     sim.begin(distant, &[&["BLPOP", "q", "0"]]);
     sim.run_for(SECOND);
@@ -359,7 +359,7 @@ fn pop_in_a_partition(engine: EngineKind, is_on_leader: bool, pop: &[&str]) -> (
 }
 
 #[test]
-fn a_node_that_is_partitioned_during_a_delivery_catches_up_without_skipping_the_reply() {
+fn a_node_partitioned_during_blpop_catches_up_from_the_log_and_delivers_the_reply() {
     for (engine, is_on_leader) in [(EngineKind::Memory, false), (EngineKind::Disk, true)] {
         let outcome = pop_in_a_partition(engine, is_on_leader, &["BLPOP", "q", "0"]);
         assert_eq!(outcome, (list(&["q", "job"]), 0), "{engine:?}");

@@ -73,7 +73,7 @@ fn cut_off(sim: &Sim, node: u64) {
 }
 
 #[test]
-fn a_job_sees_no_error_and_no_reordering_in_an_outage_of_up_to_25_seconds() {
+fn a_queue_consumer_sees_no_error_or_reordering_in_an_outage_of_up_to_25_seconds() {
     check_seeds("deliveries::workers::a_job_sees", 8, |seed| {
         let (is_on_leader, is_partition) = (seed & 1 == 0, seed & 2 == 0);
         let (engine, shards) =
@@ -106,7 +106,7 @@ fn a_job_sees_no_error_and_no_reordering_in_an_outage_of_up_to_25_seconds() {
 }
 
 #[test]
-fn a_worker_that_has_published_keeps_its_connection_in_an_outage() {
+fn a_queue_consumer_that_has_used_publish_keeps_its_connection_in_an_outage() {
     let mut sim = Sim::of_three(1, EngineKind::Memory, 0, |_, _| ());
     let node = sim.leader().unwrap() % 3 + 1;
     sim.ask(node, &["RPUSH", "q", "job"]);
@@ -167,7 +167,7 @@ fn a_pipeline_of_megabytes_waits_out_an_outage() {
 }
 
 #[test]
-fn in_an_outage_a_busy_worker_fails_after_30_seconds_but_other_hosts_fail_fast() {
+fn in_an_outage_a_busy_queue_consumer_waits_30_seconds_but_other_hosts_fail_fast() {
     let mut sim = Sim::new(1, 3);
     let leader = sim.leader().unwrap();
     let job = start_job(&mut sim, leader);
@@ -183,7 +183,7 @@ fn in_an_outage_a_busy_worker_fails_after_30_seconds_but_other_hosts_fail_fast()
 }
 
 #[test]
-fn a_worker_that_has_finished_its_job_fails_fast_in_an_outage() {
+fn a_queue_consumer_whose_last_blpop_timed_out_fails_fast_in_an_outage() {
     let mut sim = Sim::new(2, 3);
     sim.ask(1, &["RPUSH", "q", "job"]);
     let reply = Rc::new(RefCell::new(None));
@@ -202,7 +202,7 @@ fn a_worker_that_has_finished_its_job_fails_fast_in_an_outage() {
 }
 
 #[test]
-fn a_connection_that_logs_in_during_an_outage_waits_if_its_user_and_host_have_a_job() {
+fn a_new_connection_waits_out_an_outage_only_with_a_busy_consumers_user_and_host() {
     let mut sim = Sim::new(3, 3);
     let leader = sim.leader().unwrap();
     for user in ["worker", "web"] {

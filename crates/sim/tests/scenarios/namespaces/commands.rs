@@ -54,7 +54,7 @@ fn a_request_may_combine_any_keys_of_one_namespace_but_not_of_two() {
 }
 
 #[test]
-fn commands_on_a_database_never_return_a_partial_result() {
+fn keys_dbsize_and_flushdb_cover_all_namespaces_or_fail_rather_than_run_partially() {
     let sim = &mut with_namespace(2);
     assert_reply(sim, "SET a:1 v | RANDOMKEY", "a:1");
     assert_reply(sim, "SET x v | DBSIZE", "2");

@@ -76,7 +76,7 @@ fn a_queue_next_to_a_full_cache_gets_no_error_during_namespace_splits() {
 }
 
 #[test]
-fn a_queue_displaces_the_cache_of_another_shard_while_a_full_node_is_down() {
+fn non_cache_writes_evict_another_shards_cache_keys_while_a_full_node_is_down() {
     // Under this policy, the queue's share of memory does not depend on the age of the cache keys.
     let sim = &mut with_cache_list(2, "allkeys-random");
     write_many(sim, "c:{a}", VALUES_MAX);
@@ -88,7 +88,7 @@ fn a_queue_displaces_the_cache_of_another_shard_while_a_full_node_is_down() {
 }
 
 #[test]
-fn every_kind_of_split_is_refused_if_the_keys_outside_the_cache_do_not_fit_twice() {
+fn splits_are_refused_if_memory_cannot_hold_two_copies_of_the_non_cache_keys() {
     let sim = &mut with_cache_list(1, "allkeys-lru");
     write_many(sim, "q:", VALUES_MAX * 2 / 3);
     write_many(sim, "c:", 1);

@@ -65,7 +65,7 @@ fn info(sim: &mut Sim) -> String {
 }
 
 #[test]
-fn a_full_namespace_rejects_its_producers_but_not_its_workers_or_other_namespaces() {
+fn a_namespace_at_its_quota_rejects_plain_writes_but_not_scripts_that_delete_first() {
     for (limit, policy) in
         [(u64::MAX, "noeviction"), (8 * LIMIT, "noeviction"), (8 * LIMIT, "volatile-lru")]
     {
@@ -146,7 +146,7 @@ fn a_quota_that_cannot_apply_is_refused_with_advice() {
 }
 
 #[test]
-fn a_lease_reduces_the_memory_reserve_for_workers_but_not_the_limit_for_producers() {
+fn an_etcd_lease_shrinks_the_reserve_above_a_quota_but_not_the_quota() {
     for shards in [0, 2] {
         let sim = &mut cluster(shards, LIMIT, "noeviction");
         assert_eq!(accepted(sim, "VKV.LEASE GRANT 9999 ID 7", "", 1), 1);
@@ -161,7 +161,7 @@ fn a_lease_reduces_the_memory_reserve_for_workers_but_not_the_limit_for_producer
 }
 
 #[test]
-fn versioned_keys_get_bounded_memory_after_producers_and_workers_have_filled_the_cluster() {
+fn versioned_keys_can_use_a_bounded_reserve_after_redis_keys_have_filled_memory() {
     let put = format!("VKV.PUT KEY {}", "v".repeat(30_000));
     for (shards, policy) in
         [(0, "noeviction"), (2, "noeviction"), (0, "volatile-lru"), (2, "volatile-lru")]

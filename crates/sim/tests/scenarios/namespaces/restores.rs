@@ -122,7 +122,7 @@ fn recovery_keeps_the_child_shard_although_the_parent_replica_missed_the_split()
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_recovery_that_keeps_a_prefix_twice_is_found() {
+fn a_planted_recovery_bug_that_keeps_a_key_prefix_in_two_shards_is_found() {
     let bug = quorate_consensus::planted::PlantedBug::RecoveryKeepsPrefixTwice;
     super::assert_found(bug, 1, recover_with_outdated_parent);
 }

@@ -173,7 +173,7 @@ fn a_parent_shard_that_accepts_requests_from_an_outdated_router_is_found() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_scan_that_takes_the_highest_cursor_is_found() {
+fn a_planted_bug_that_resumes_scan_from_the_highest_shard_cursor_is_found() {
     super::assert_found(PlantedBug::ScanTakesHighestCursor, 1, scan_across_split);
 }
 

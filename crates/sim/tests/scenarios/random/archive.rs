@@ -254,7 +254,7 @@ fn every_entry_is_archived_or_in_a_reported_gap_and_restores_to_the_clusters_dig
 /// With this seed, a member finds the location empty, misses the first upload, and installs a
 /// snapshot.
 #[test]
-fn a_member_that_missed_the_first_upload_leaves_no_gap() {
+fn a_member_that_missed_the_first_upload_leaves_no_gap_in_the_log_archive() {
     play(20_270_109).unwrap();
 }
 

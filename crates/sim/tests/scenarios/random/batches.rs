@@ -72,7 +72,7 @@ fn is_unknown(reply: &Frame) -> bool {
 }
 
 #[test]
-fn a_divided_batch_keeps_its_order_and_reports_correct_outcomes_when_the_leader_fails() {
+fn a_pipeline_spanning_log_entries_keeps_order_and_correct_replies_in_a_failover() {
     check_seeds("random::batches", 20, |seed| play(seed, 0));
 }
 

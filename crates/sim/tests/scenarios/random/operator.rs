@@ -195,7 +195,7 @@ fn play(profile: &Profile, seed: u64) -> Verdict {
 }
 
 #[test]
-fn interrupted_operations_finish_and_every_acknowledged_write_can_be_restored() {
+fn interrupted_admin_operations_finish_and_all_acknowledged_writes_can_be_restored() {
     check_seeds("random::operator", 8, |seed| play(&ALL_OPERATIONS, seed));
 }
 
@@ -208,7 +208,7 @@ fn the_only_spare_is_usable_again_after_an_interrupted_operation() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 #[ignore = "searches many seeds; run it after changing the operator"]
-fn the_planted_bugs_of_operations_are_found() {
+fn planted_bugs_in_admin_operations_are_found() {
     use quorate_consensus::planted::PlantedBug;
 
     let selected = std::env::var("QUORATE_TEST_BUG").ok();

@@ -83,7 +83,7 @@ fn a_client_may_have_a_self_signed_certificate_or_one_of_version_1() {
 }
 
 #[test]
-fn a_certificate_of_version_1_names_its_user() {
+fn the_common_name_of_an_x509_v1_client_certificate_is_read_as_the_user_name() {
     run(async {
         let (env, network) = (env(), Network::new());
         let mut files = requiring("plain", None);
@@ -146,7 +146,7 @@ fn a_crl_that_its_ca_did_not_sign_is_refused_with_its_file_name() {
 }
 
 #[test]
-fn a_name_set_for_one_address_is_required_there_and_also_accepted_elsewhere() {
+fn a_server_name_override_is_required_at_its_address_and_accepted_at_any_other() {
     let at = |addr: &str, shown: &str| {
         run(async {
             let (env, network) = (env(), Network::new());

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn dropping_an_index_matches_any_key_only_if_it_deletes_the_documents() {
+    fn ft_dropindex_matches_a_key_filter_only_with_the_dd_option() {
         let filter = Filter { commands: Vec::new(), pattern: Some(b"order:1".to_vec()) };
         let shown = |line: &str| {
             let args = OwnedArgs::new(line.split(' ').map(str::as_bytes));

@@ -179,7 +179,7 @@ fn an_invalid_environment_is_refused_instead_of_selecting_another_identity() {
 }
 
 #[test]
-fn no_provider_is_contacted_without_the_setting_at_startup_or_with_a_credentials_file() {
+fn loading_settings_or_using_a_credentials_file_never_contacts_the_role_provider() {
     let mock = Mock::new(&[(200, &xml("A", HOUR))]);
     let complete = |options: Options| options.complete(&|name| mock.variable(name));
     assert!(complete(Options::default()).unwrap_err().contains("set s3-role-source"));

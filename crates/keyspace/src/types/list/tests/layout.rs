@@ -63,7 +63,7 @@ fn a_list_of_long_elements_has_the_same_records_in_formats_6_and_7() {
 }
 
 #[test]
-fn an_old_list_is_converted_only_where_commands_move_its_elements() {
+fn a_format_6_list_is_converted_to_chunks_only_where_commands_move_its_elements() {
     let mut play = TestKeyspace::in_format(6);
     let all = Vec::from_iter((0..3000).map(|n| format!("{n:04}")));
     play.run(&format!("RPUSH l {}", all.join(" ")));

@@ -39,7 +39,7 @@ fn work(play: &mut TestKeyspace, lines: &str) -> u64 {
 }
 
 #[test]
-fn at_ten_times_the_size_only_a_search_of_the_whole_list_needs_more_work() {
+fn only_list_commands_that_scan_the_whole_list_cost_more_as_the_list_grows() {
     // `{near}` and `{far}` are elements 200 steps from the left and the right end.
     let constant = "LPUSH l x|RPUSH l x|LPOP l|RPOP l|LPOP l 300|RPOP l 300|LMOVE l l LEFT RIGHT|\
         LMOVE l m RIGHT LEFT|LINDEX l {half}|LSET l {half} x|LSET l {half} {long}|LTRIM l 300 -300|\

@@ -166,7 +166,7 @@ fn ten_thousand_watchers_share_one_event_allocation_and_one_history_read() {
 }
 
 #[test]
-fn watchers_that_are_not_polled_cost_nothing_and_miss_nothing() {
+fn unpolled_watchers_add_no_work_per_write_and_later_receive_every_event() {
     let mut fixture = Fixture::new();
     let stream = fixture.open();
     (0..100).for_each(|_| _ = fixture.create(stream, &prefix("a")));
@@ -272,7 +272,7 @@ fn an_idle_watcher_gets_unrequested_progress_before_its_revision_is_compacted() 
 }
 
 #[test]
-fn a_revision_that_can_not_be_read_ends_only_the_watchers_that_it_concerns() {
+fn a_failed_history_read_cancels_only_the_watchers_of_the_affected_key_range() {
     let mut fixture = Fixture::new();
     let stream = fixture.open();
     let small = fixture.create(stream, &prefix("a"));

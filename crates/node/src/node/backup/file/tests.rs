@@ -170,7 +170,7 @@ fn a_sharded_backup_has_the_documented_encoding_and_corruption_is_detected() {
 }
 
 #[test]
-fn errors_identify_a_missing_swapped_or_foreign_part() {
+fn errors_name_the_shard_whose_backup_section_is_missing_swapped_or_foreign() {
     let [start, root, first, second] = with_shards();
     let foreign = packed(&[b"x"]);
     for (rest, words) in [

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_key_with_the_same_usage_is_a_duplicate() {
+    fn prefetch_deduplication_compares_both_the_key_and_its_usage_tag() {
         let mut seen = SeenKeys::new();
         for number in 0..4 * SLOTS {
             let key = "k".repeat(number % 7) + &(number / 7).to_string();

@@ -61,7 +61,7 @@ fn only_ordinary_writes_wait_for_group_commit() {
 }
 
 #[test]
-fn commands_wait_for_disk_space_unless_a_read_needs_a_timestamp() {
+fn low_disk_space_delays_proposing_writes_unless_a_read_needs_a_new_log_timestamp() {
     let leader = Leader(&[LeaderCondition::LowDiskSpace]);
     assert_eq!(readiness(WRITES, &leader), ProposalReadiness::AwaitDiskSpace);
     assert_eq!(readiness(RETRIES, &leader), ProposalReadiness::AwaitDiskSpace);
@@ -70,7 +70,7 @@ fn commands_wait_for_disk_space_unless_a_read_needs_a_timestamp() {
 }
 
 #[test]
-fn every_entry_waits_for_a_dry_run_the_work_budget_and_the_previous_log_write() {
+fn a_running_dry_run_a_spent_work_budget_or_a_log_write_delays_every_proposal() {
     for demand in [WRITES, RETRIES, HOUSEKEEPING, TIMESTAMP] {
         let decide = |fact| readiness(demand, &Leader(&[fact]));
         assert_eq!(decide(LeaderCondition::TrialRunning), ProposalReadiness::AwaitTrial);
@@ -80,7 +80,7 @@ fn every_entry_waits_for_a_dry_run_the_work_budget_and_the_previous_log_write() 
 }
 
 #[test]
-fn only_an_entry_that_reads_the_state_waits_for_earlier_entries() {
+fn a_proposal_waits_for_unapplied_log_entries_only_if_it_needs_the_current_state() {
     let decide = |facts: &[LeaderCondition]| readiness(WRITES, &Leader(facts));
     assert_eq!(decide(&[LeaderCondition::UnappliedEntries]), ProposalReadiness::GroupCommit);
     assert_eq!(decide(&[LeaderCondition::NeedsState]), ProposalReadiness::GroupCommit);
@@ -125,7 +125,7 @@ fn scripts_and_unpredictable_writes_need_a_dry_run() {
 }
 
 #[test]
-fn a_write_neither_overtakes_nor_delays_a_blocked_client() {
+fn blocked_command_retries_are_proposed_alone_if_writes_would_overtake_or_slow_them() {
     for plan in [
         plan_with(SelectedRetries::Partial, false, BOTH),
         plan_with(SelectedRetries::All, true, BOTH),
@@ -136,7 +136,7 @@ fn a_write_neither_overtakes_nor_delays_a_blocked_client() {
 }
 
 #[test]
-fn unpredictable_or_continued_blocked_retries_get_a_dry_run_without_queued_writes() {
+fn unpredictable_retries_of_blocked_commands_get_a_dry_run_that_excludes_new_writes() {
     for plan in [
         plan_with(SelectedRetries::All, false, &[]),
         plan_with(SelectedRetries::Partial, false, &[CommandSelection::WithWrites]),

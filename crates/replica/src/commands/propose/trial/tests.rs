@@ -264,7 +264,7 @@ fn a_script_is_known_by_its_sha1_once_it_was_seen_or_loaded() {
 }
 
 #[test]
-fn a_script_that_is_flushed_is_gone_for_the_rest_of_its_entry() {
+fn evalsha_after_script_flush_in_the_same_log_entry_gets_noscript() {
     let mut play = TrialFixture::default();
     let sha = sha1_hex(b"return 1");
     let evalsha = ["EVALSHA", std::str::from_utf8(&sha).unwrap(), "0"];
@@ -445,7 +445,7 @@ fn a_transaction_with_sort_sees_its_own_earlier_writes() {
 }
 
 #[test]
-fn a_large_collection_is_not_sorted_on_the_loop() {
+fn sort_of_a_large_list_is_deferred_from_the_event_loop_to_a_worker_thread() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let fill = "for i = 1, 9000 do redis.call('RPUSH', KEYS[1], i) end return 'done'";
@@ -497,7 +497,7 @@ fn the_messages_of_a_script_have_the_same_size_limit_as_its_writes() {
 }
 
 #[test]
-fn a_script_reads_no_large_collection_on_the_loop() {
+fn a_script_that_reads_many_elements_or_keys_does_not_run_on_the_event_loop() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let fill = "for i = 1, 9000 do redis.call('RPUSH', KEYS[1], i) redis.call('SET', i, i) end";
@@ -553,7 +553,7 @@ fn forwarded(format: u64, sizes: &[u32]) -> (Vec<String>, u64) {
 }
 
 #[test]
-fn an_undelivered_element_returns_although_the_memory_reserve_is_used_up() {
+fn an_undelivered_popped_element_is_pushed_back_even_when_memory_is_full() {
     let mut play = TrialFixture { format: 6, known: None, ..TrialFixture::default() };
     (play.space.below_limit, play.space.below_ceiling) = (0, 0);
     let args = OwnedArgs::new(["LIST.RETURN", "q", "LEFT", "job"]);
@@ -573,12 +573,12 @@ fn only_a_script_too_large_by_itself_is_refused_and_no_script_runs_more_than_twi
 }
 
 #[test]
-fn in_format_3_the_scripts_after_an_oom_error_in_a_forwarded_batch_get_tryagain() {
+fn in_cluster_format_3_forwarded_scripts_after_an_oom_error_get_tryagain() {
     assert_eq!(forwarded(3, &[1, 500, 1]), (["OK", "OOM", "TRYAGAIN"].map(String::from).into(), 2));
 }
 
 #[test]
-fn a_request_whose_stored_reply_exceeds_the_memory_of_the_trial_is_refused() {
+fn an_idempotent_write_gets_oom_if_its_saved_reply_exceeds_the_trial_run_memory() {
     let mut play = TrialFixture::default();
     play.say(&["SET", "k", &"v".repeat(60_000)]);
     (play.space.memory, play.known) = (100_000, None);
@@ -591,7 +591,7 @@ fn a_request_whose_stored_reply_exceeds_the_memory_of_the_trial_is_refused() {
 }
 
 #[test]
-fn an_entry_ends_after_50_ms_on_the_worker_thread_and_no_script_runs_twice() {
+fn a_slow_script_batch_is_split_into_log_entries_every_50_ms_without_rerunning() {
     let mut play =
         TrialFixture { lane_clock: Some(ScriptClock::default()), ..TrialFixture::default() };
     let mut parts = Vec::new();
@@ -641,7 +641,7 @@ fn the_writes_of_an_oversized_script_are_staged_and_then_applied_atomically() {
 }
 
 #[test]
-fn a_staged_script_draws_the_same_members_in_its_trial_as_when_it_is_applied() {
+fn spop_in_an_oversized_script_removes_the_same_elements_that_it_returns() {
     let mut play = TrialFixture { format: 7, ..TrialFixture::default() };
     play.say(&["EVAL", "for i = 1, 1000 do redis.call('SADD', 's', i) end", "0"]);
     play.large = Some(LargeTrialLimits { above_bytes: 10, bytes: 0 });
@@ -668,7 +668,7 @@ fn a_script_that_exceeds_even_a_large_trial_is_refused_and_stages_nothing() {
 }
 
 #[test]
-fn in_a_full_store_a_script_may_add_as_much_as_the_collections_that_it_removes() {
+fn at_the_memory_limit_a_script_may_move_data_between_keys_but_not_add_data() {
     let mut play = with_delayed_jobs();
     (play.space.below_limit, play.space.below_ceiling, play.known) = (0, 0, None);
     let copy = "redis.call('ZREM', 'delayed', 'none')

@@ -83,13 +83,13 @@ fn the_learner_of_a_split_gets_the_same_share_as_its_parent_despite_warmer_keys(
 }
 
 #[test]
-fn a_follower_without_cold_keys_reports_the_cold_data_of_its_neighbours_as_available() {
+fn a_follower_counts_cold_data_of_other_shards_on_its_node_as_available_memory() {
     let machine = node([(600, 1, WARM), (0, 340, COLD)]);
     assert!(machine.shards[0].share.load().part_bytes > 900 * MIB);
 }
 
 #[test]
-fn a_shard_without_evictable_keys_waits_only_while_a_neighbour_has_some() {
+fn a_shard_with_nothing_to_evict_relies_on_other_shards_only_if_they_can_evict() {
     for (cached, waits) in [(300, true), (0, false)] {
         let mut machine = node([(700, 0, WARM), (0, cached, COLD)]);
         machine.shards[0].look();
@@ -111,7 +111,7 @@ fn a_leader_waits_for_eviction_by_another_shard_on_the_node_of_a_follower() {
 }
 
 #[test]
-fn a_queue_grows_into_its_part_of_a_full_node_only_after_eviction() {
+fn a_shard_gets_its_memory_share_of_a_full_node_only_after_other_shards_evict() {
     let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 0);
     leader.tell(super::data(10, false), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 990 * MIB, 500 * MIB);

@@ -33,7 +33,7 @@ fn send(writes: &mut PendingWrites, number: u64, term: u64) {
 }
 
 #[test]
-fn a_loss_proof_reclaims_only_the_forwarded_batches_that_it_covers() {
+fn a_forwarded_batch_counts_as_lost_only_after_a_refusal_later_term_or_later_write() {
     let mut writes = PendingWrites::default();
     for (number, term) in [(1, 1), (2, 2), (3, 2), (4, 2), (5, 2)] {
         push(&mut writes, number.to_string().as_bytes());
@@ -173,7 +173,7 @@ fn an_entry_stays_below_the_command_limit_however_small_its_commands_are() {
 }
 
 #[test]
-fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
+fn a_large_batch_from_a_follower_is_not_starved_by_the_leaders_own_writes() {
     for (own_bytes, entries) in [(1, 1), (30 << 20, 2)] {
         let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
         let mut writes = LeaderQueue::new(&mut own, &mut inbound);
@@ -257,7 +257,7 @@ fn of_member(from: u64, number: u64, count: usize) -> BatchFromFollower {
 }
 
 #[test]
-fn when_entries_end_early_the_batches_of_the_leader_and_followers_take_turns() {
+fn leader_and_follower_batches_take_turns_when_each_log_entry_fits_one_write() {
     let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
@@ -308,7 +308,7 @@ fn proposing_part_of_a_batch_restarts_the_timeout_of_the_remainder() {
 }
 
 #[test]
-fn a_follower_splits_a_batch_and_its_reads_if_a_refusal_overtakes_the_applied_part() {
+fn a_forwarded_batch_is_split_if_its_tail_is_refused_before_its_head_is_applied() {
     let mut writes = PendingWrites::default();
     (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
     let first = 7 << 32;
