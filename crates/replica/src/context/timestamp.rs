@@ -8,6 +8,10 @@
 //! If the wall clock is stepped, and no other voter's clock contradicts it, the estimate jumps with
 //! the wall clock. The leader then replicates a new offset, so that the timestamps do not jump.
 //!
+//! A step can depose a leader before that leader has replicated the offset. Every member therefore
+//! watches the log's time that its wall clock and the offset yield. After a jump of that time, a
+//! new leader continues from the *anchor*, which is its last reading before the jump.
+//!
 //! The clock can also jump between the election and the first entry of the term. So a new leader
 //! follows its wall clock from the last reading that was near the majority's.
 
@@ -21,6 +25,8 @@ use quorate_keyspace::ClockOffset;
 const SLEW_PERCENT: u64 = 10;
 /// A difference of more milliseconds than this is a step of the wall clock, rather than drift.
 const STEP_MS: u64 = 1_000;
+/// How far apart the wall clocks of a majority may be, including the delay of their comparison.
+const SKEW_MS: u64 = 6_000;
 /// A wall clock reading older than this is stale.
 const LATELY: Duration = Duration::from_secs(5);
 /// The longest time for which writes wait until the other voters confirm a backward step.
@@ -44,6 +50,8 @@ struct WallClockReading {
     wall_ms: u64,
     at: Mono,
     agreement: PeerClockAgreement,
+    /// The latest offset that this member had applied.
+    offset: ClockOffset,
 }
 
 impl WallClockReading {
@@ -81,22 +89,57 @@ pub(crate) struct TimestampClock {
     near: Option<WallClockReading>,
     /// The time of the first such reading.
     near_since: Option<Mono>,
-    /// The readings before and after a recent step.
-    recent_step: Option<[WallClockReading; 2]>,
+    /// The wall clock has been stepped between two such readings.
+    has_seen_step: bool,
+    /// The last such reading that continued the log's time without a jump.
+    anchor: Option<WallClockReading>,
+    /// Since when the anchors have continued each other.
+    continuous_since: Mono,
+    /// For how long the readings have contradicted the anchor.
+    contradicted: Duration,
 }
 
 impl TimestampClock {
     /// Records a reading `wall_ms` of the wall clock that is near the clocks of a majority, or that
     /// nobody can prove wrong.
-    pub(crate) fn found_near(&mut self, wall_ms: u64, at: Mono, agreement: PeerClockAgreement) {
-        let reading = WallClockReading { wall_ms, at, agreement };
-        let before = self.near.replace(reading);
+    pub(crate) fn found_near(
+        &mut self,
+        wall_ms: u64,
+        at: Mono,
+        agreement: PeerClockAgreement,
+        offset: ClockOffset,
+    ) {
+        let reading = WallClockReading { wall_ms, at, agreement, offset };
+        let before = self.near.replace(reading).unwrap_or(reading);
         self.near_since.get_or_insert(at);
-        self.recent_step.take_if(|[_, after]| at.since(after.at) > UNRECORDED);
-        if let Some(before) = before.filter(|before| !before.leads_to(wall_ms, at)) {
-            let first = self.recent_step.map_or(before, |[first, _]| first);
-            self.recent_step = Some([first, reading]);
+        self.has_seen_step |= !before.leads_to(wall_ms, at);
+        // The time during which this clock was far from the majority's does not count.
+        self.contradicted += at.since(before.at).min(LATELY);
+        // A lasting jump is real time that the monotonic clock has missed, as in a paused VM.
+        if self.anchor.is_none() || self.contradicted > UNRECORDED {
+            self.continuous_since = at;
+        } else if self.anchored_ms(wall_ms, offset, at).is_some() {
+            return;
         }
+        (self.anchor, self.contradicted) = (Some(reading), Duration::ZERO);
+    }
+
+    /// Returns the log's time according to the anchor, if `wall_ms` and `offset` yield a jump.
+    fn anchored_ms(&self, wall_ms: u64, offset: ClockOffset, now: Mono) -> Option<u64> {
+        let anchor = self.anchor?;
+        // All three times are on the wall clock as it ran at the anchor.
+        let expected_ms = anchor.wall_ms + millis(now.since(anchor.at));
+        let recorded_ms = anchor.offset.to_wall(offset.log_ms);
+        let found_ms = anchor.offset.to_wall(offset.to_log(wall_ms));
+        // A new offset overrules the anchor if the offset has just recorded this wall clock, or
+        // predates the readings, as in a replayed log.
+        let first_ms = expected_ms.saturating_sub(millis(now.since(self.continuous_since)));
+        let observed = first_ms.saturating_sub(SKEW_MS)..=expected_ms + SKEW_MS;
+        let is_overruled = offset != anchor.offset
+            && (offset.wall_ms.abs_diff(wall_ms) <= millis(UNRECORDED)
+                || !observed.contains(&recorded_ms));
+        (!is_overruled && !anchor.leads_to(found_ms, now))
+            .then(|| offset.to_log(offset.wall_ms + expected_ms.saturating_sub(recorded_ms)))
     }
 
     /// Starts the clock for this node's term as leader. `highest_ms` is the highest timestamp in
@@ -106,17 +149,12 @@ impl TimestampClock {
         (self.read_at, self.offset) = (now, offset);
         let wall_ms = self.near.map_or(clock.wall_ms(), |near| near.nearest(clock.wall_ms(), now));
         let converted_ms = offset.to_log(wall_ms);
-        let is_recorded = |after: WallClockReading| {
-            Duration::from_millis(offset.wall_ms.abs_diff(after.wall_ms)) <= UNRECORDED
-        };
-        let has_just_started = self.near_since.is_none_or(|at| now.since(at) <= UNRECORDED);
-        let best_ms = match self.recent_step {
-            // The step has deposed the last leader before that leader could record it.
-            Some([before, after]) if !is_recorded(after) => {
-                offset.to_log(before.nearest(wall_ms, now))
-            }
-            None if has_just_started && is_undone(highest_ms, wall_ms, converted_ms) => wall_ms,
-            _ => converted_ms,
+        let may_have_rebooted =
+            !self.has_seen_step && self.near_since.is_none_or(|at| now.since(at) <= UNRECORDED);
+        let best_ms = match self.anchored_ms(wall_ms, offset, now) {
+            Some(anchored_ms) => anchored_ms,
+            None if may_have_rebooted && is_undone(highest_ms, wall_ms, converted_ms) => wall_ms,
+            None => converted_ms,
         };
         let start_ms = best_ms.max(highest_ms);
         let estimate_ms = if start_ms == converted_ms { wall_ms } else { offset.to_wall(start_ms) };
@@ -185,8 +223,12 @@ fn is_undone(highest_ms: u64, wall_ms: u64, converted_ms: u64) -> bool {
         (wall_ms + STEP_MS >= highest_ms && converted_ms > wall_ms + LARGE_STEP_MS)
             || converted_ms > highest_ms + DOWNTIME_MS_MAX
     } else {
-        converted_ms + STEP_MS < highest_ms
+        converted_ms + SKEW_MS < highest_ms
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The lowest and highest value at `now` of an estimate that was `from_us` at `since`.
@@ -268,7 +310,12 @@ mod tests {
             let manual_clock = ManualClock::default();
             let mut timestamps = TimestampClock::default();
             set(&manual_clock, 0, 1_000_000);
-            timestamps.found_near(1_000_000, manual_clock.boottime(), PeerClockAgreement::Majority);
+            timestamps.found_near(
+                1_000_000,
+                manual_clock.boottime(),
+                PeerClockAgreement::Majority,
+                ClockOffset::default(),
+            );
             set(&manual_clock, 100, jumped_ms);
             timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
             let began_ms = timestamps.now_ms(&manual_clock);
@@ -311,7 +358,12 @@ mod tests {
         let (mut last, mut offsets) = (START_MS, 0);
         for ms in (1..=minutes * 60).map(|second| second * 1000) {
             set(&manual_clock, ms, (START_MS + ms).saturating_add_signed(step_ms));
-            timestamps.found_near(manual_clock.wall_ms(), manual_clock.boottime(), agreement);
+            timestamps.found_near(
+                manual_clock.wall_ms(),
+                manual_clock.boottime(),
+                agreement,
+                timestamps.offset,
+            );
             if let Some(offset) = timestamps.step(&manual_clock) {
                 timestamps.adopt(offset);
                 offsets += 1;
@@ -340,7 +392,12 @@ mod tests {
     fn a_wall_clock_jump_that_no_majority_has_confirmed_is_not_recorded() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, START_MS);
-        timestamps.found_near(START_MS, manual_clock.boottime(), PeerClockAgreement::Majority);
+        timestamps.found_near(
+            START_MS,
+            manual_clock.boottime(),
+            PeerClockAgreement::Majority,
+            ClockOffset::default(),
+        );
         timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
         set(&manual_clock, 100, START_MS + HOUR_MS);
         assert_eq!(timestamps.step(&manual_clock), None);
@@ -349,7 +406,12 @@ mod tests {
     #[test]
     fn a_backward_step_awaits_its_confirmation_for_at_most_a_second() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        timestamps.found_near(START_MS, manual_clock.boottime(), PeerClockAgreement::Majority);
+        timestamps.found_near(
+            START_MS,
+            manual_clock.boottime(),
+            PeerClockAgreement::Majority,
+            ClockOffset::default(),
+        );
         let (behind_ms, ahead_ms) = (START_MS - HOUR_MS, START_MS + HOUR_MS);
         for (mono_ms, wall_ms, awaits) in
             [(99, START_MS, false), (99, ahead_ms, false), (99, behind_ms, true), (1_000, 0, false)]
@@ -371,6 +433,7 @@ mod tests {
                     restarted_ms + 5_000,
                     Mono::default(),
                     PeerClockAgreement::Nobody,
+                    offset,
                 );
                 timestamps.lead_from(START_MS, offset, &manual_clock);
                 assert_eq!(timestamps.now_ms(&manual_clock), START_MS + 5_000);
@@ -412,14 +475,16 @@ mod tests {
             {
                 let manual_clock = ManualClock::default();
                 let mut timestamps = TimestampClock::default();
-                for (mono_ms, wall_ms) in
-                    [(0, START_MS), (0, wall_ms), (idle_ms, wall_ms + idle_ms)]
+                let none = ClockOffset::default();
+                for (mono_ms, wall_ms, offset) in
+                    [(0, START_MS, none), (0, wall_ms, none), (idle_ms, wall_ms + idle_ms, offset)]
                 {
                     set(&manual_clock, mono_ms, wall_ms);
                     timestamps.found_near(
                         wall_ms,
                         manual_clock.now(),
                         PeerClockAgreement::Majority,
+                        offset,
                     );
                 }
                 timestamps.lead_from(START_MS, offset, &manual_clock);
@@ -427,5 +492,71 @@ mod tests {
                 assert!(error_ms <= 201, "{error_ms} ms off after {step_ms} and {idle_ms} ms");
             }
         }
+    }
+
+    /// Gives a follower `readings` of (seconds since its start, error of its wall clock in hours,
+    /// offset), and makes it the leader of an idle log. Returns the error of its first timestamp.
+    fn error_ms_after(readings: &[(u64, i64, ClockOffset)]) -> u64 {
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        let (mut true_ms, mut latest) = (START_MS, ClockOffset::default());
+        for &(seconds, hours, offset) in readings {
+            (true_ms, latest) = (START_MS + seconds * 1000, offset);
+            let wall_ms = true_ms.saturating_add_signed(hours * HOUR_MS.cast_signed());
+            set(&manual_clock, seconds * 1000, wall_ms);
+            timestamps.found_near(
+                wall_ms,
+                manual_clock.now(),
+                PeerClockAgreement::Majority,
+                offset,
+            );
+        }
+        timestamps.lead_from(latest.log_ms, latest, &manual_clock);
+        timestamps.now_ms(&manual_clock).abs_diff(true_ms)
+    }
+
+    #[test]
+    fn a_new_leader_continues_the_logs_time_whichever_steps_and_offsets_it_has_seen() {
+        for hours in [-8, -1, 1, 8] {
+            let stepped = |log_ms: u64| {
+                let wall_ms = log_ms.saturating_add_signed(hours * HOUR_MS.cast_signed());
+                ClockOffset::default().stepped(log_ms, wall_ms)
+            };
+            let (none, new, old) =
+                (ClockOffset::default(), stepped(START_MS + 100_000), stepped(START_MS - 600_000));
+            let cases: [(&str, &[_]); 4] = [
+                ("undone", &[(0, 0, none), (100, hours, none), (101, hours, new), (110, 0, new)]),
+                ("only others stepped", &[(0, 0, none), (100, 0, new), (900, 0, new)]),
+                ("seen late", &[(0, 0, none), (900, hours, new)]),
+                ("replayed", &[(0, hours, none), (1, hours, old)]),
+            ];
+            for (case, readings) in cases {
+                assert!(error_ms_after(readings) <= 1, "{case}, {hours} hours");
+            }
+        }
+    }
+
+    #[test]
+    fn a_follower_accepts_a_jump_that_no_leader_records_within_a_minute() {
+        let none = ClockOffset::default();
+        let readings = Vec::from_iter((0..=70).map(|second| (second, i64::from(second > 0), none)));
+        assert_eq!(error_ms_after(&readings[..50]), 0);
+        assert_eq!(error_ms_after(&readings), HOUR_MS);
+    }
+
+    #[test]
+    fn an_offset_that_arrives_after_an_accepted_jump_overrules_the_anchor() {
+        let (none, step_s) = (ClockOffset::default(), 7_200);
+        let log_ms = START_MS + step_s * 1000;
+        let mut readings = vec![(0, 0, none), (step_s - 1, 0, none)];
+        readings.extend((step_s..step_s + 70).map(|second| (second, 1, none)));
+        readings.push((step_s + 70, 1, none.stepped(log_ms, log_ms + HOUR_MS)));
+        assert_eq!(error_ms_after(&readings), 0);
+    }
+
+    #[test]
+    fn a_follower_adopts_the_offset_that_a_paused_majority_has_recorded() {
+        let none = ClockOffset::default();
+        let resumed = none.stepped(START_MS, START_MS + HOUR_MS);
+        assert_eq!(error_ms_after(&[(0, 0, none), (3_601, 0, resumed)]), HOUR_MS);
     }
 }

@@ -300,7 +300,8 @@ impl Replica {
     /// Records that this node's wall clock, which shows `wall_ms` at `now`, appears to be correct.
     /// `clock_agreement` says whether other nodes' clocks confirm that.
     pub fn found_near(&mut self, wall_ms: u64, now: Mono, clock_agreement: PeerClockAgreement) {
-        self.local.timestamp.found_near(wall_ms, now, clock_agreement);
+        let offset = self.keyspace().clock_offset();
+        self.local.timestamp.found_near(wall_ms, now, clock_agreement, offset);
     }
 
     /// Requests another entry that confirms member removals. A member may have missed the last such

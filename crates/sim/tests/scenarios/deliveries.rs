@@ -267,7 +267,7 @@ fn popped_elements_are_never_duplicated_and_lost_only_if_a_node_dies_mid_deliver
         (EngineKind::Memory, 2, Fault::Outage(6)),
         (EngineKind::Memory, 0, Fault::Growth),
     ];
-    check_seeds("deliveries::only", runs.len() as u64, |seed| {
+    check_seeds(runs.len() as u64, |seed| {
         let run @ (engine, shards, fault) = runs[usize::try_from(seed).unwrap() % runs.len()];
         let violations = play(seed, engine, shards, fault);
         if violations.is_empty() { Ok(()) } else { Err(format!("{run:?}: {violations:?}")) }

@@ -459,7 +459,7 @@ fn load_through_an_election(seed: u64) -> Result<(), String> {
 
 #[test]
 fn an_election_under_load_reorders_no_command_and_leaks_no_permit_or_buffer() {
-    check_seeds("overload::after", 4, load_through_an_election);
+    check_seeds(4, load_through_an_election);
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -8,6 +8,7 @@
 
 pub(crate) mod archive;
 mod batches;
+mod clock_steps;
 mod lists;
 mod machines;
 mod model;
@@ -34,7 +35,9 @@ pub(crate) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
-pub(crate) fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
+pub(crate) fn check_seeds(count: u64, play: impl Fn(u64) -> Verdict) {
+    let thread = std::thread::current();
+    let name = thread.name().expect("the test harness names each thread after its test");
     let given = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
     let first = given("QUORATE_TEST_SEED").unwrap_or(0);
     for seed in first..first + given("QUORATE_TEST_SEEDS").unwrap_or(count) {

@@ -74,7 +74,7 @@ fn cut_off(sim: &Sim, node: u64) {
 
 #[test]
 fn a_queue_consumer_sees_no_error_or_reordering_in_an_outage_of_up_to_25_seconds() {
-    check_seeds("deliveries::workers::a_job_sees", 8, |seed| {
+    check_seeds(8, |seed| {
         let (is_on_leader, is_partition) = (seed & 1 == 0, seed & 2 == 0);
         let (engine, shards) =
             if seed & 4 == 0 { (EngineKind::Memory, 0) } else { (EngineKind::Disk, 2) };

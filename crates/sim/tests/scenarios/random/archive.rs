@@ -248,7 +248,7 @@ fn play(seed: u64) -> Verdict {
 
 #[test]
 fn every_entry_is_archived_or_in_a_reported_gap_and_restores_to_the_clusters_digest() {
-    check_seeds("random::archive", 8, play);
+    check_seeds(8, play);
 }
 
 /// With this seed, a member finds the location empty, misses the first upload, and installs a
@@ -274,7 +274,7 @@ fn jump(seed: u64) -> Verdict {
 
 #[test]
 fn a_restored_cluster_starts_its_revisions_beyond_the_end_of_the_archive() {
-    check_seeds("random::archive::revisions", 1, jump);
+    check_seeds(1, jump);
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -73,10 +73,10 @@ fn is_unknown(reply: &Frame) -> bool {
 
 #[test]
 fn a_pipeline_spanning_log_entries_keeps_order_and_correct_replies_in_a_failover() {
-    check_seeds("random::batches", 20, |seed| play(seed, 0));
+    check_seeds(20, |seed| play(seed, 0));
 }
 
 #[test]
 fn with_shards_a_pipeline_keeps_its_order_within_a_slot() {
-    check_seeds("random::batches", 2, |seed| play(seed, SHARDS));
+    check_seeds(2, |seed| play(seed, SHARDS));
 }

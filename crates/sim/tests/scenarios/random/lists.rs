@@ -354,7 +354,7 @@ fn play(seed: u64) -> Verdict {
 
 #[test]
 fn list_commands_at_the_memory_limit_match_a_model_and_get_no_needless_oom_error() {
-    check_seeds("random::lists", 12, play);
+    check_seeds(12, play);
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -194,15 +194,15 @@ fn the_cluster_keeps_its_voters_and_stabilizes_as_nodes_die_and_join() {
     if std::env::var_os("QUORATE_TEST_ALL").is_some() {
         let for_days =
             |seed| play(seed, 0, Duration::from_mins(5), Duration::from_hours(48))?.rest();
-        return check_seeds("machines_die", 1, for_days);
+        return check_seeds(1, for_days);
     }
-    check_seeds("machines_die", 2, |seed| play_briefly(seed)?.rest());
+    check_seeds(2, |seed| play_briefly(seed)?.rest());
 }
 
 #[test]
 fn with_shards_machines_die_and_join_and_every_shard_keeps_the_voters_of_the_root() {
     let (replace_after, time) = (Duration::from_secs(20), Duration::from_mins(8));
-    check_seeds("machines_die", 1, |seed| play(seed, SHARDS, replace_after, time).map(drop));
+    check_seeds(1, |seed| play(seed, SHARDS, replace_after, time).map(drop));
 }
 
 #[cfg(feature = "planted-bugs")]

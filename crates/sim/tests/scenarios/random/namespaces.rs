@@ -165,10 +165,10 @@ fn play(seed: u64, faults: FaultMode) -> Verdict {
 
 #[test]
 fn without_faults_no_client_notices_splits_or_cancellations() {
-    check_seeds("random::namespaces::without", 4, |seed| play(seed, FaultMode::None));
+    check_seeds(4, |seed| play(seed, FaultMode::None));
 }
 
 #[test]
 fn each_namespace_is_linearizable_under_faults_and_adoptions() {
-    check_seeds("random::namespaces::each", 6, |seed| play(seed, FaultMode::Random));
+    check_seeds(6, |seed| play(seed, FaultMode::Random));
 }

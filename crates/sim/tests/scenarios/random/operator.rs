@@ -196,12 +196,12 @@ fn play(profile: &Profile, seed: u64) -> Verdict {
 
 #[test]
 fn interrupted_admin_operations_finish_and_all_acknowledged_writes_can_be_restored() {
-    check_seeds("random::operator", 8, |seed| play(&ALL_OPERATIONS, seed));
+    check_seeds(8, |seed| play(&ALL_OPERATIONS, seed));
 }
 
 #[test]
 fn the_only_spare_is_usable_again_after_an_interrupted_operation() {
-    check_seeds("random::operator", 8, |seed| play(&ONE_SPARE, seed));
+    check_seeds(8, |seed| play(&ONE_SPARE, seed));
 }
 
 /// `QUORATE_TEST_BUG` selects one bug by name.

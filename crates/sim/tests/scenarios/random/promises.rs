@@ -220,10 +220,10 @@ fn play(seed: u64, shards: u16) -> Verdict {
 
 #[test]
 fn scripts_consumer_groups_pubsub_eviction_and_backups_stay_correct_under_faults() {
-    check_seeds("random::promises", 6, |seed| play(seed, 0));
+    check_seeds(6, |seed| play(seed, 0));
 }
 
 #[test]
 fn with_shards_scripts_consumer_groups_pubsub_and_eviction_are_correct_under_faults() {
-    check_seeds("random::promises", 2, |seed| play(seed, SHARDS));
+    check_seeds(2, |seed| play(seed, SHARDS));
 }

@@ -90,7 +90,7 @@ fn play(seed: u64) -> Verdict {
 
 #[test]
 fn an_indexed_search_finds_the_same_documents_as_a_full_scan() {
-    check_seeds("postings_find", 2, play);
+    check_seeds(2, play);
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -290,5 +290,5 @@ fn play(seed: u64) -> Verdict {
 
 #[test]
 fn a_cache_with_shards_evicts_and_refuses_only_when_a_machine_is_full() {
-    check_seeds("a_cache_with_shards_evicts", 2, play);
+    check_seeds(2, play);
 }

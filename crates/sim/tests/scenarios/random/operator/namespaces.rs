@@ -45,5 +45,5 @@ pub(super) fn change_caches(fleet: &mut TestCluster, random: &mut Random) {
 
 #[test]
 fn interrupted_operations_on_namespaces_and_caches_finish() {
-    check_seeds("random::operator::namespaces", 4, |seed| play(&NAMESPACES, seed));
+    check_seeds(4, |seed| play(&NAMESPACES, seed));
 }

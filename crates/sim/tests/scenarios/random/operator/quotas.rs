@@ -82,5 +82,5 @@ fn is_led_on_disk(fleet: &TestCluster, shard: ShardId) -> bool {
 
 #[test]
 fn quotas_are_enforced_after_interrupted_operations() {
-    check_seeds("random::operator::quotas", 4, |seed| play(&QUOTAS, seed));
+    check_seeds(4, |seed| play(&QUOTAS, seed));
 }
