@@ -309,7 +309,8 @@ impl Replica {
         was_spent
     }
 
-    /// True while scripts of this node's clients may have messages that wait for their entry.
+    /// True while scripts of this node's clients may have Pub/Sub messages that will be published
+    /// when their log entry is applied.
     pub fn has_unpublished(&self) -> bool {
         self.writes.in_flight.has_messages()
     }

@@ -167,7 +167,8 @@ impl AuthState {
     /// Returns the permission that the user is missing for this command, if any.
     pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
         match &self.who {
-            // The commands for saves borrow the ID of SYNC, and have no permission bit.
+            // SAVE, BGSAVE and the related commands share the ID of SYNC, and have no permission
+            // bit of their own, so check them by name.
             AuthUser::Known(known) if spec.id == CommandId::Sync && spec.name != "SYNC" => {
                 (!known.user.may_administer_with(spec.name)).then_some(Denied::Command)
             }

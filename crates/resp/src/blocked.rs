@@ -90,7 +90,8 @@ pub(crate) enum StallReason {
     Multi { administering: AdminFuture, answer: Answer, splice: ExecReplyMerger, muted: bool },
     /// SYNC is sending an RDB file. This state lasts until SYNC fails or the connection closes.
     Sync(Box<RdbTransferProgress>),
-    /// SAVE or SHUTDOWN is waiting for its task. Without a reply, the connection closes.
+    /// SAVE or SHUTDOWN is waiting for its background task. If the task returns no reply, the
+    /// connection closes.
     Save { done: oneshot::Receiver<Option<Reply>>, muted: bool },
     /// CLIENT PAUSE has suspended the next command, at most until this timer fires.
     Pause(Sleep),

@@ -100,7 +100,8 @@ impl BufferAccounting {
         self.charge.is_waiting()
     }
 
-    /// Returns by how much the connection's buffers may still grow.
+    /// Returns how many more bytes the connection's buffers may use before they exceed the memory
+    /// pool by more than the pool allows.
     pub(crate) fn margin_left(&self) -> usize {
         self.charge.margin_left()
     }

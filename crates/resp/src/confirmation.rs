@@ -26,9 +26,9 @@ use crate::words::is;
 
 /// The delay before a failed read barrier is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// For how long one confirmation also covers later clients that need no password, so that a client
-/// which connects for each request pays for no barrier. Such a client gains nothing, because it
-/// could have connected that much earlier.
+/// For how long a confirmed login also counts as the confirmation for later clients that need no
+/// password, so that a client which connects for each request needs no read barrier. This grants no
+/// extra access, because such a client could have connected that much earlier.
 const REUSE_TIME: Duration = Duration::from_secs(1);
 /// For a job queue worker that is processing a job: how long its login waits for an outage to end,
 /// and the minimum delay between its read barriers.
@@ -175,7 +175,8 @@ impl Session {
         }
         match result {
             Err(error) => login.barrier = ReadBarrierState::Failed(error),
-            // Connections learn of changed users only after the loading.
+            // The login can't be confirmed yet, because connections learn of changed ACL users only
+            // after the node has loaded its data.
             Ok(()) if self.server.is_loading() => {
                 login.barrier = ReadBarrierState::Failed(Error::loading());
             }

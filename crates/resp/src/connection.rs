@@ -184,7 +184,8 @@ impl Connection {
             self.throw_away(cx, &mut budget)?;
         }
         if self.session.subscriptions.is_cut_off() {
-            // The node logs a gap once for all subscribers.
+            // Don't warn about a subscriber that was dropped because it may have missed a message:
+            // the node logs that once for all subscribers.
             if !self.session.subscriptions.has_gap() {
                 stats::add(&self.server.counters.cut, 1);
                 let addr = &self.session.profile.addr;
@@ -320,7 +321,7 @@ impl Connection {
         let mut progress = false;
         loop {
             progress |= self.execute(budget);
-            // Another read would find no data either.
+            // The socket had no data earlier in this poll, so another read would find none either.
             if budget.awaits_socket && self.may_skip_preparation() {
                 return Ok(progress);
             }

@@ -23,8 +23,8 @@ pub fn failure(error: &Error) -> (&'static str, Cow<'_, str>) {
             ("BUSY", format!("nothing was changed: {reason}").into())
         }
         Error::NotApplied { reason, hint } => {
-            // Deletions and pops still run on a full disk. After `TRYAGAIN`, go-redis would resend
-            // a whole pipeline, including the commands that have run.
+            // Use `MISCONF` for a full disk, where deletions and pops still run. After `TRYAGAIN`,
+            // go-redis would resend a whole pipeline, including the commands that have run.
             let word = if error.is_disk_full() || Cause::NodeDiskFull.is_cause_of(error) {
                 "MISCONF"
             } else if is_cluster_down(error) {

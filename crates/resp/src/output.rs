@@ -54,7 +54,7 @@ enum OutputChunk {
 }
 
 impl OutputChunk {
-    /// Returns the chunk's encoded bytes, which are empty for `Large` and `PoppedElements`.
+    /// Returns the chunk's encoded bytes, which are empty for `Large` and `Popped`.
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Own(bytes) => bytes,
@@ -258,7 +258,8 @@ impl OutputBuffer {
     /// Reserves memory for a large reply at once: growing step by step would take up to twice as
     /// much.
     pub(crate) fn reserve(&mut self, bytes: usize) {
-        // Earlier replies would be copied whenever the buffer grows.
+        // Start a new buffer for the large reply, or the earlier replies would be copied when the
+        // buffer grows.
         if bytes >= PIECE_BYTES && !self.last.is_empty() {
             self.begin_piece();
         }

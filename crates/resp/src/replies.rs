@@ -145,7 +145,8 @@ pub(crate) struct ReplyQueue {
     /// The connection discards that input for a while before it closes, so that no TCP reset
     /// destroys the last replies.
     pub(crate) has_last_words: bool,
-    /// A message may still wait in `slots`, and a script must not overtake that message.
+    /// A pub/sub message of this connection may still wait in `slots` to be published, and a later
+    /// script must not overtake that message.
     pub(crate) is_publishing: bool,
     pub(crate) buffers: BufferAccounting,
 }

@@ -74,8 +74,9 @@ pub(crate) struct AclChangeTracker {
     spreading: Vec<PendingAclChange>,
     /// The members that await confirmation that this node has applied an index.
     asked: Vec<(NodeId, Index)>,
-    /// The log write that records the commit of the last change. A restart applies only the entries
-    /// that the log records as committed, so until then a restart would restore the old users.
+    /// The log write that records the commit of the last ACL change. A restart applies only the
+    /// entries that the log records as committed, so until this write is durable, a restart would
+    /// restore the old users.
     commit_write: LogWriteId,
 }
 

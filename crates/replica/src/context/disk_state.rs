@@ -177,7 +177,8 @@ impl ReplicaContext {
             && self.disk_state_of(node) < DiskState::LowOnSpace
     }
 
-    /// True if a log write has taken longer than a command waits without a leader.
+    /// True if a log write is in progress, and the write latency exceeds the time for which a
+    /// command waits for a leader (`patience`).
     pub(crate) fn is_log_write_overdue(&self) -> bool {
         self.log.borrow().in_flight() > 0 && self.log_delay() > self.settings.patience
     }

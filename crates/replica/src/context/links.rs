@@ -175,9 +175,9 @@ impl ReplicaContext {
         self.send_now(due);
     }
 
-    /// On a leader that delays appends, lets the log write in progress complete without a wake-up
-    /// if the entry also needs a follower's response. The timer for overdue commits limits the
-    /// time until the leader notices the completion.
+    /// On a leader that delays appends, keeps the log write in progress from waking the event loop,
+    /// if its entry can't commit without a follower's response anyway. The timer for overdue
+    /// commits limits the time until the leader notices that the write has completed.
     pub(crate) fn skip_log_wake_up(&mut self, cx: &mut Context<'_>) {
         if !self.links.bundles.is_empty()
             && let Some(index) = self.group().and_then(Group::awaits_disk_and_followers)

@@ -151,8 +151,8 @@ pub(crate) struct KeyspaceUsage {
     pub(crate) used_bytes: u64,
     pub(crate) own_bytes: u64,
     pub(crate) can_evict: bool,
-    /// True if a `volatile-*` eviction policy, or the configured list of caches, exempts some keys
-    /// from eviction.
+    /// True if some keys are exempt from eviction, because the policy is `volatile-*`, or because
+    /// eviction is restricted to the keys that are configured as caches.
     pub(crate) spares_keys: bool,
 }
 

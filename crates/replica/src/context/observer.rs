@@ -20,7 +20,7 @@ pub struct AppliedEntryId {
     pub known_in: Term,
 }
 
-/// A member's role, and for a leader, the most fragile state that a change of role would interrupt.
+/// A member's role and, for a leader, the work in progress that a change of role would interrupt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RoleState {
     /// The member knows no leader.
@@ -34,7 +34,8 @@ pub enum RoleState {
     Replicating,
     /// The leader executes its next entry speculatively, or reads the keys for that from disk.
     Trial,
-    /// The leader holds a finished entry until its blocked clients are confirmed.
+    /// The leader has built an entry, but does not propose it until the blocked clients that it
+    /// serves are confirmed to be connected.
     Draft,
 }
 
@@ -42,8 +43,8 @@ pub enum RoleState {
 ///
 /// Must not change a node's state, because it is called in the middle of an event loop iteration.
 pub trait SimulationObserver: GroupObserver {
-    /// Reports the replicated metadata and the membership that belong to the state which the node
-    /// reports next. Both may be unchanged.
+    /// Reports the replicated metadata and the membership of a node, just before the call that
+    /// reports the corresponding keyspace. Both may be unchanged.
     fn has_catalog(&self, _: NodeId, _: &Catalog, _: &MembershipConfig) {}
     /// `node` starts from this state, or has switched to it by installing a snapshot.
     fn stood(&self, node: NodeId, state: &Keyspace);

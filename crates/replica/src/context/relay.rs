@@ -61,7 +61,8 @@ struct PendingCommand {
 /// The relayed commands of one kind.
 #[derive(Debug, Default)]
 struct Queue {
-    /// The commands without a number, keyed by their session's ID and their position in it.
+    /// The commands that have not been sent to the leader yet, keyed by their session's ID and
+    /// their position in that session.
     waiting: BTreeMap<(u64, u64), PendingCommand>,
     /// The session that is served next, in round-robin order.
     next_session: u64,
@@ -161,7 +162,8 @@ impl ReplicaContext {
             // The epoch keeps a restarted node from accepting a reply to an earlier command.
             queue.numbered.insert(self.epoch.wrapping_add(self.relay.last_number), command);
         }
-        // This time is long enough for a large reply, and leaves time for two more attempts.
+        // Resend after a third of the timeout, which is long enough for a large reply, and leaves
+        // time for two more attempts.
         let (now, late) = (self.now(), self.settings.patience / 3);
         let is_in_flight = |(to, at)| to == leader && now.since(at) < late;
         for (&number, command) in &mut queue.numbered {
@@ -246,7 +248,8 @@ impl RelayedCommands {
         kind: RelayKind,
         number: u64,
     ) -> Option<&SharedSession> {
-        // Allow for commands that the follower has given up, but that are still executing.
+        // Accept twice the follower's own limit, because commands that the follower has given up on
+        // may still be executing here.
         let count = self.0.range((from, kind, 0)..=(from, kind, u64::MAX)).count();
         if count >= 2 * kind.sent_max() || self.0.contains_key(&(from, kind, number)) {
             return None;

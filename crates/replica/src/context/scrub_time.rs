@@ -1,4 +1,4 @@
-//! Decides at which entry the daily scrub starts.
+//! Decides at which log entry the daily data check (scrub) starts.
 
 use std::time::Duration;
 

@@ -20,7 +20,8 @@ use crate::context::local::ReplicaContext;
 pub(crate) enum ServiceState {
     Serving,
     /// This leader or a majority is low on disk space. A deletion needs space before it frees any,
-    /// for an entry in every log and then for a snapshot, so the rest is reserved for deletions.
+    /// for an entry in every log and then for a snapshot, so the remaining space is reserved for
+    /// deletions.
     OnlyFreeingSpace,
     /// This node is the leader, and its disk has no space for any entry.
     ReadOnly,

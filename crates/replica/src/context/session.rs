@@ -108,7 +108,8 @@ pub(crate) enum ReadSizeClass {
     /// The read never runs between pipelined writes, but waits until the earlier writes finish. It
     /// runs a script, has very many arguments, or could retain too much memory.
     Alone,
-    /// The read is a write that will probably change nothing ([`crate::replica::rehearsals`]).
+    /// The command is a write that will probably change nothing, so it first runs as a read,
+    /// without a log entry ([`crate::replica::rehearsals`]).
     Rehearsal,
 }
 
@@ -175,8 +176,9 @@ struct SessionState {
     views: Vec<Rc<()>>,
     /// The number of started, unfinished reads that execute on their own, outside a write batch.
     reads: usize,
-    /// How many of those reads are rehearsals. Any of them may still become a write, so no other
-    /// kind of command runs beside them.
+    /// How many of the running `reads` are rehearsals: writes that first run as reads, because they
+    /// will probably change nothing. Any of them may still become a write, so no other kind of
+    /// command runs beside them.
     rehearsals: usize,
     /// How many of the session's running reads must wait until their read index is applied, instead
     /// of bypassing unapplied entries (see [`crate::commands::read::overtaking`]).
@@ -191,7 +193,7 @@ struct SessionState {
     is_abandoned: bool,
     seen: u64,
     consistency: Option<Consistency>,
-    /// How reads may return many elements.
+    /// Whether the session's reads may return multi-element replies in encoded form.
     list_form: ListFormat,
     /// The tickets (IDs) of the session's blocked commands.
     tickets: Vec<u64>,

@@ -28,7 +28,8 @@ pub struct Settings {
     pub live: LiveSettings,
     /// The memory of the host or container, or 0 if it is unknown.
     pub host_memory_bytes: u64,
-    /// The size above which the effects of a script are staged in several entries.
+    /// If the writes of a script or transaction exceed this size, they are split into several log
+    /// entries.
     pub staged_above_bytes: usize,
     /// This replica's share of the other process-wide limits.
     pub share: ResourceShare,

@@ -13,8 +13,9 @@ use crate::encoding::entry::LONG_ARGS;
 /// proportion to the request sizes, and `records` allows somewhat more work in total.
 const TURN: WorkUnits = WorkUnits { records: 64 * 1024, excess: 8 * 1024 };
 
-/// The most work that an event loop iteration can do: its own budget and that of one applied or
-/// speculatively executed entry, each exceeded by one copied value, plus the Pub/Sub budget.
+/// The most work that an event loop iteration can do. It is the sum of the iteration's budget, the
+/// budget of one applied or speculatively executed entry, and the Pub/Sub budget. Copying one value
+/// can overrun each of the first two budgets.
 pub const TURN_MAX: WorkUnits = WorkUnits { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
 /// Checking or encoding this many arguments, or estimating their memory use, takes as long as

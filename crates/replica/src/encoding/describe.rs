@@ -27,7 +27,7 @@ pub fn entry(entry: &LogEntry) -> AdminReply {
     AdminReply::LogEntry { index: entry.index.0, term: entry.term.0, kind, data }
 }
 
-/// Names a member whose name is unknown.
+/// Formats a member by its ID, for use when its name is unknown.
 pub(crate) fn by_id(node: NodeId) -> String {
     format!("node {node}")
 }

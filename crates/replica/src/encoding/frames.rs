@@ -27,7 +27,7 @@ pub enum Frame {
     ReadAsk { number: u64, lease: bool, term: Term, pops: u64 },
     /// The leader's response to a read index request, with its clock time. Unless `term` is 0, it
     /// also announces that `index` is committed, like a [`Frame::Committed`]. `ticket` is the first
-    /// of the tickets for the request's pops, and is omitted if it is 0.
+    /// of the consecutive IDs that the request's pops get if they block, and is omitted if it is 0.
     ReadAnswer { number: u64, index: Index, now_ms: u64, term: Term, ticket: u64 },
     /// The leader of `term` has committed up to `index`.
     Committed { index: Index, term: Term },
@@ -71,12 +71,14 @@ pub enum Frame {
     Executed { number: u64, us: u64 },
     /// The response to [`Frame::AdminAsk`].
     AdminAnswer { number: u64, answer: Bytes },
-    /// A Pub/Sub message for the receiver's subscribers, while a member runs 0.6.0.
+    /// A Pub/Sub message for the receiver's subscribers. This frame is used only while some member
+    /// still runs version 0.6.0.
     Publish { message: Message },
-    /// Pub/Sub messages of the process `feed`, numbered from `first`. A member other than `to`
-    /// relays the frame.
+    /// Consecutive Pub/Sub messages from the member `from`, numbered from `first`. `feed`
+    /// identifies the sending process. A receiver other than `to` relays the frame to `to`.
     FeedRun { from: NodeId, to: NodeId, feed: u64, first: u64, run: MessageRun },
-    /// The progress in a sequence of [`Frame::FeedRun`], encoded by the node.
+    /// An acknowledgement of [`Frame::FeedRun`] frames, or their sender's position in the message
+    /// sequence. The node encodes `body`.
     FeedControl { from: NodeId, to: NodeId, body: Bytes },
     /// The sender's Pub/Sub subscriber counts, encoded by the node. If `is_first` is set, they
     /// replace all counts that the sender has reported before.
@@ -146,7 +148,8 @@ pub enum ForwardRefusal {
     Unusable = 4,
     /// A script has blocked writes for longer than the busy reply threshold.
     Script = 6,
-    /// The sender needs a snapshot, which would skip the replies. The sender should retry later.
+    /// The forwarding member needs a snapshot, so it would skip the entries that produce the
+    /// batch's replies. The member should retry later.
     NeedsSnapshot = 7,
 }
 

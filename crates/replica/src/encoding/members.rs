@@ -306,8 +306,9 @@ impl Members {
 
     /// True when `node` was in the cluster and has left.
     pub fn has_left(&self, node: NodeId) -> bool {
-        // IDs are assigned in order, so unused IDs below the last removed ID need not be listed.
-        // This also matches former split learners, which ignore a removal notice.
+        // IDs are assigned in order, so an ID below the last removed ID that belongs to no current
+        // member counts as removed, even if `gone` omits it. This also matches the former learners
+        // of a split, which ignore a removal notice.
         let last = self.gone.last_key_value().map_or(0, |(node, _)| node.0);
         self.gone.contains_key(&node) || ((1..last).contains(&node.0) && self.get(node).is_none())
     }

@@ -20,8 +20,8 @@ pub struct TopologySettings {
     /// True if Redis Cluster clients see the leaders of the shards as masters. Nodes ignore the
     /// stored value.
     pub has_direct_routing: bool,
-    /// True if a leader of 0.6.0 had `always-primary` enabled explicitly when it stored the record.
-    /// `initial-always-primary` then keeps the mode on.
+    /// True if the leader that stored this record ran version 0.6.0 with `always-primary` enabled
+    /// explicitly. On a node with `initial-always-primary`, this counts like `is_always_primary`.
     pub had_explicit_always_primary: bool,
 }
 

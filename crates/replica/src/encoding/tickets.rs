@@ -16,20 +16,21 @@ use quorate_consensus::Index;
 pub(crate) const REHEARSED_FORMAT: u64 = 7;
 const PER_ENTRY: u64 = ENTRY_COMMANDS_MAX as u64;
 
-/// Returns the ticket of the logged pop with this `revision`.
+/// Returns the ID (ticket) of a blocking pop that was written to the log with this `revision`.
 pub(crate) fn of_logged(revision: u64, format: u64) -> u64 {
     if format < REHEARSED_FORMAT { revision } else { revision + revision / PER_ENTRY * PER_ENTRY }
 }
 
-/// Hands out the tickets of rehearsed pops on the leader.
+/// On the leader, assigns IDs (tickets) to the pops that block without a log entry.
 #[derive(Debug, Default)]
 pub(crate) struct BlockedIdAllocator {
     next: u64,
 }
 
 impl BlockedIdAllocator {
-    /// Returns `count` new tickets, or none if they are used up until the next entry. `commit` must
-    /// be an entry of this leader's own term, so that no other leader returns the same tickets.
+    /// Returns `count` new tickets, or an empty range if too few are left for the commit index
+    /// `commit`. The entry at `commit` must be of this leader's own term, so that no other leader
+    /// returns the same tickets.
     pub(crate) fn take(&mut self, commit: Index, count: u64) -> Range<u64> {
         let lowest = (2 * commit.0 + 1) * PER_ENTRY;
         let first = self.next.max(lowest);

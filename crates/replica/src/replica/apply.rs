@@ -26,8 +26,9 @@ use crate::state::machine::{
 
 /// How many steps of freeing memory run between two reads of the clock.
 const MAINTAIN_STEPS: usize = 64;
-/// How many such batches one iteration runs beyond its time budget while memory is short. A step
-/// takes at most a microsecond, so that work stays far below an election timeout.
+/// The most batches of `MAINTAIN_STEPS` steps that one event loop iteration runs beyond its time
+/// budget while memory is short. A step takes at most a microsecond, so that work stays far below
+/// an election timeout.
 const URGENT_BATCHES_MAX: usize = 512;
 
 impl Replica {
@@ -227,7 +228,8 @@ impl Replica {
         let Self { local, writes, reads, cleanup, .. } = self;
         let ReplicaContext { env, machine, released, links, epoch, .. } = local;
         let began = env.clock.now();
-        // Housekeeping comes last in its entry, so it is timed from the last answer.
+        // An entry's housekeeping runs after its requests, so its duration is measured from the
+        // entry's last reply.
         let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
         let mut addressees = ReplyRecipients::new((own, *epoch), writes, entry);
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
@@ -449,7 +451,8 @@ impl Replica {
         if !engine.maintain(MAINTAIN_STEPS) {
             return;
         }
-        // The backlog delays no write, so a busy cache would otherwise outgrow its host.
+        // Above the memory limit, ignore the time budget. Writes do not wait for memory to be
+        // freed, so a busy cache would otherwise outgrow its host.
         let mut more = true;
         for _ in 0..URGENT_BATCHES_MAX {
             if !more || engine.stats().memory_bytes <= self.local.memory_limit {

@@ -26,7 +26,8 @@ impl ReplicaContext {
     pub(crate) fn update_service(&mut self, role: &Role) {
         let state = match (role, self.contact(role)) {
             (Role::Leader(_), _) => self.leader_state(),
-            // A full disk keeps this node from replying, whichever member leads next.
+            // A full disk keeps this node from applying writes and replying to them, whichever
+            // member leads next, so it decides the state even without a connection to the leader.
             (Role::Follower(follower), contact)
                 if contact == LeaderContact::Connected || self.disk_state() >= DiskState::Full =>
             {

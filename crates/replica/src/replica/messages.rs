@@ -13,8 +13,9 @@ impl Replica {
         self.local.send_bundles(cx);
     }
 
-    /// Avoids a wake-up by the log that could not commit anything. Call this last in an event loop
-    /// iteration, because using the log restores the wake-up.
+    /// Keeps the log write in progress from waking the event loop, if its completion alone could
+    /// not commit an entry. Call this last in an event loop iteration, because using the log
+    /// restores the wake-up.
     pub fn skip_log_wake_up(&mut self, cx: &mut Context<'_>) {
         self.local.skip_log_wake_up(cx);
     }

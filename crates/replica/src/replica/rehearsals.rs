@@ -29,7 +29,8 @@ use crate::replica::Replica;
 use crate::state::error::ApplyError;
 use crate::state::machine::is_nothing;
 
-/// A larger command is not rehearsed, because it would run on the event loop twice.
+/// The size limit for a write that first runs as a read (a rehearsal). A larger command goes
+/// straight to the log, because it might otherwise run on the event loop twice.
 const BYTES_MAX: usize = KEY_BYTES_MAX;
 
 impl Replica {
@@ -43,7 +44,8 @@ impl Replica {
             && call.idempotency.is_none()
             && args.payload_bytes() <= BYTES_MAX
             && self.service.action(CommandClass::GrowingWrite) == Action::Execute
-            // The root group must keep a copy of each write once a split is planned.
+            // Don't rehearse once a shard split is planned, because the root group must then keep a
+            // copy of each write for resubmission.
             && self.layout().is_none()
             && if is_script {
                 self.is_read_only_lately(session, call)
@@ -54,8 +56,9 @@ impl Replica {
 
     #[inline(never)]
     fn is_read_only_lately(&mut self, session: &SharedSession, call: &Call<'_>) -> bool {
-        // In a full store, a script's writes fail even if they would change nothing. A monitor
-        // would see the calls of a discarded run twice.
+        // Don't rehearse above the memory limit, where a script's writes fail even if they would
+        // change nothing. Nor while traffic is observed: the observer would see the calls of a
+        // discarded run twice.
         if LuaCodeRef::of(call.spec, call.args).is_none()
             || self.limit.is_exceeded
             || self.scripts.shared.tap.is_active()
@@ -66,14 +69,16 @@ impl Replica {
         match self.scripts.habits.forecast(script, now) {
             WritePrediction::Reads => true,
             WritePrediction::Writes => false,
-            // Try the local state first: a failed rehearsal would cost the client a round trip.
+            // First run the script on the local state to see whether it writes, because a failed
+            // rehearsal would cost the client a round trip to the leader.
             WritePrediction::Unsure => {
                 let mut part = Vec::new();
                 session.conditions().put(&mut part);
                 entry::put_command(&mut part, call);
                 let now_ms = self.local.now_ms();
                 let replies = self.run_unchanging(&part.into(), now_ms, false);
-                // If the engine has failed, the write reports that.
+                // Ignore an engine failure here: the command then runs as a write, which reports
+                // the failure.
                 let reads = replies.is_ok_and(|replies| !replies.is_empty());
                 if !reads {
                     self.scripts.habits.record(script, false, now);
@@ -89,7 +94,8 @@ impl Replica {
         let ReadBatch { parts: bytes, reply_handles, since, mut tickets, .. } = batch;
         let (bytes, now) = (Bytes::from(bytes), self.now());
         let mut parts = PartDecoder::bare(&bytes, Vec::new());
-        // The outcomes of the next rehearsals. They end with the first one that fails.
+        // The replies of the commands that have been rehearsed in advance, followed by `None` for
+        // the first command that must run as a write.
         let mut outcomes = Vec::new().into_iter().map(Some).chain(None);
         for mut reply_handle in reply_handles {
             let start = parts.position();

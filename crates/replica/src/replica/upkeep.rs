@@ -45,8 +45,9 @@ impl Replica {
         let Self { local: on, writes, .. } = self;
         self.staging.on_tick(on, writes);
         let overdue_since = writes.on_tick(on, is_trying);
-        // Writes that wait for admission share the fate of the writes that occupy the window.
-        // Otherwise they would be admitted and time out only a few at a time.
+        // If admitted writes are overdue or can't execute, suspend the sessions that wait for
+        // admission too. Otherwise their writes would be admitted, and time out, only a few at a
+        // time.
         if overdue_since.is_some()
             || on.service.action(CommandClass::FreeingWrite) != Action::Execute
         {
@@ -78,15 +79,17 @@ impl Replica {
     /// On each tick: maintains the state, the snapshots and the log.
     pub fn tick_state(&mut self) -> Result<(), FatalError> {
         let on = &mut self.local;
-        // The failed write may have contained no batch. A closed log never has space again, so no
-        // later batch would report the failure either.
+        // Check for a failed log on each tick, because the failed log write may have contained no
+        // batch of entries. A closed log never has space again, so no later batch would report the
+        // failure either.
         if let Some(failure) = on.log.borrow().failure() {
             return Err(super::apply::stop_for_log(&FatalLogError(failure.to_string())));
         }
         self.sender.on_tick(on);
         self.receiver.on_tick(on);
         self.catching_up.on_tick(on, &mut self.sender, &self.durability);
-        // A snapshot would skip the replies that clients await, such as a popped element.
+        // Ask for a snapshot only while no client awaits a reply, such as a popped element, because
+        // the snapshot would skip the entry that produces the reply.
         if self.blocked.is_empty() && !self.writes.in_flight.is_awaited() {
             ask_for_smaller_snapshot(on);
         }

@@ -111,7 +111,7 @@ pub struct StateMachine {
     catalog: Catalog,
     configuration: MembershipConfig,
     applied_term: Term,
-    /// The logged messages of the request that is being applied.
+    /// The Pub/Sub messages that the log entry contains for the request that is being applied.
     published: Vec<Message>,
     spans: Vec<quorate_api::Span>,
     checkpoints: VecDeque<(Index, u64)>,
@@ -252,8 +252,9 @@ impl StateMachine {
         self.applied_term
     }
 
-    /// Returns a recent checkpoint of the state digest. The more entries were applied `lately`, the
-    /// larger the power of two that divides its index, so that members choose the same checkpoint.
+    /// Returns the log index and state digest of a recent checkpoint. `lately` is the number of
+    /// recently applied entries. The index is rounded down to a multiple of a power of two that
+    /// grows with `lately`, so that members choose the same checkpoint even under load.
     pub(crate) fn checkpoint(&self, lately: u64) -> Option<(Index, u64)> {
         let (newest, digest) = self.checkpoints.back().copied()?;
         let most = CHECKPOINT_ENTRIES * CHECKPOINTS as u64 / 2;
@@ -576,7 +577,8 @@ impl StateMachine {
         rights::check(&self.keyspace, &self.catalog, parts, part)
     }
 
-    /// Emits the last request's flushes and messages, and its revisions from position `first` on.
+    /// Emits the last request's database flushes and Pub/Sub messages, and the revisions that it
+    /// wrote from position `first` on.
     #[inline]
     fn tell_of_changes(
         &mut self,

@@ -8,8 +8,9 @@ use crate::encoding::entry::{Command, Part};
 use quorate_keyspace::reply_size::bytes_of;
 
 /// Executes `part` by calling `read` for each command. A transaction fails before its next command
-/// if its replies so far exceed the limit that `budget` sets for one reply. Only a single command
-/// returns its lists in `form`, because the node itself inspects the replies of some transactions.
+/// if its replies so far exceed the limit that `budget` sets for one reply. `form`, which may allow
+/// encoded multi-element replies, applies only to a single command, because the node itself
+/// inspects the replies of some transactions.
 pub(crate) fn outcome_of(
     part: &Part,
     budget: &ReadBudget,

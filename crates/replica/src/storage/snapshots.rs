@@ -31,8 +31,9 @@ use crate::storage::snapshots::sending::SnapshotSender;
 pub use self::file::{RestoredState, SnapshotLoader, note_of, place_of, read, read_telling};
 pub use crate::context::disk_share::DiskUsage;
 
-/// The bytes of an ordinary log that take as long to replay as one record of work. A restart must
-/// repeat the work since the last snapshot or flush, and a short entry can take seconds.
+/// Converts execution work into log bytes: reading or writing one record takes as long as replaying
+/// this many bytes of an ordinary log. A restart must repeat the work since the last snapshot or
+/// flush, and a short entry can take seconds.
 const REPLAY_BYTES_PER_RECORD: u64 = 8;
 
 /// How the state is persisted: in snapshot files, or by the engine's flushes. Fixed at startup.

@@ -189,7 +189,8 @@ fn line(master: &Master, member: &Member) -> String {
         ("slave", &*master.member.id, String::new())
     };
     let myself = if member.is_myself { "myself," } else { "" };
-    // CLUSTER NODES has no flag for a replica that is still loading, so that is `fail` too.
+    // CLUSTER NODES has no flag for a replica that is still loading, so such a replica gets the
+    // `fail` flag too.
     let fail = if member.has_data_to_offer() { "" } else { ",fail" };
     let link = if member.is_down { "disconnected" } else { "connected" };
     let (id, epoch) = (&member.id, master.epoch);

@@ -309,7 +309,8 @@ fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("rdb_last_save_time", saves.saved_ms / 1000);
     lines.put("rdb_last_bgsave_status", if saves.has_failed { "err" } else { "ok" });
     lines.put("rdb_saves", saves.count);
-    // Without Redis' files, the Raft log takes the place of the append-only file.
+    // On a node that maintains no RDB or append-only file, report `aof_enabled:1`, because the Raft
+    // log takes the place of the append-only file.
     let has_files = facts.session.server.saver.borrow().is_some();
     lines.put("aof_enabled", u8::from(saves.is_append_only || !has_files));
     lines.put("aof_rewrite_in_progress", u8::from(saves.is_rewriting()));

@@ -144,7 +144,8 @@ impl Session {
         }
         let size_in_copies = message.payload.len() / BYTES_PER_COPY;
         let told = self.server.channels().send(message);
-        // A worker's commands wait out an outage, so the worker needs its connection.
+        // Keep the connection of a job queue worker that is processing a job open during a
+        // partition, because the worker's commands wait for the outage to end.
         let is_for_worker = self.node.is_for_worker();
         self.profile.published_for_worker.set(is_for_worker);
         if !is_for_worker {

@@ -34,7 +34,8 @@ use crate::words::is;
 pub type StoreDumpFn =
     Box<dyn Fn(Backup, bool) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
-/// The error for BGREWRITEAOF. After a success, a backup script would copy outdated files.
+/// The error for BGREWRITEAOF while `appendonly` is off. If the command reported success, a backup
+/// script would copy outdated files.
 const NO_REWRITE: &str = "BGREWRITEAOF requires the directive appendonly yes; send BGSAVE and copy \
                           the RDB file instead";
 /// How often the rules for automatic saves are evaluated.
@@ -100,7 +101,7 @@ pub(crate) struct SaveStatus {
     pub(crate) saved_ms: u64,
     /// The log index of the state in the file, or 0 before the first save of this process.
     pub(crate) saved_index: u64,
-    /// The node's counters when that save began.
+    /// The node's change counters when the most recent successful save began.
     pub(crate) saved_counts: ChangeCounts,
     /// The number of successful saves of this process.
     pub(crate) count: u64,
@@ -125,7 +126,8 @@ impl SaveStatus {
     }
 }
 
-/// The counters that reveal changes which the root group's log index does not count.
+/// Counts the changes that the root group's log index does not show: the entries of shards, and the
+/// individual write commands.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ChangeCounts {
     /// The sum of the applied log indexes of all shards.
@@ -148,12 +150,14 @@ pub(crate) struct Saver {
     pub(super) rules: RefCell<SaveRules>,
     /// The end of the last successful save, or the start of the node.
     saved_at: Cell<Mono>,
-    /// Whether a client's SHUTDOWN has saved, which overrides the rules at the exit.
+    /// Whether a client's SHUTDOWN has saved the RDB file, or `None` before any SHUTDOWN. If set,
+    /// this value, and not the `save` rules, decides whether the node saves again when it exits.
     pub(super) has_shutdown_saved: Cell<Option<bool>>,
 }
 
 impl Saver {
-    /// Stores the export, and returns the log index of its state.
+    /// Writes the RDB stream `export` to the files, and returns the log index of the exported
+    /// state.
     async fn store(&self, export: BackupFuture) -> Result<u64, String> {
         let backup = export.await.map_err(|error| error.to_string())?;
         let (index, is_append_only) = (backup.index, self.status.get().is_append_only);
@@ -189,8 +193,9 @@ impl Saver {
         self.status.set(status);
     }
 
-    /// Returns how many changes require an automatic save now, if any number does. Redis keeps an
-    /// append-only file current without rules, so the default rules apply to that file.
+    /// Returns the number of changes from which an automatic save is due now, or `None` if no save
+    /// is due at all. Redis keeps an append-only file current even without `save` rules, so the
+    /// default rules apply if that file is enabled and no rules are set.
     fn changes_due(&self, now: Mono) -> Option<u64> {
         let (rules, status) = (self.rules.borrow(), self.status.get());
         let since_save = now.since(self.saved_at.get());

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-/// Redis has no limit, and its configurations have up to three rules.
+/// The maximum number of `save` rules. Redis has no such limit, but its configurations have at most
+/// three rules.
 const RULES_MAX: usize = 64;
 
 /// The conditions for an automatic save. Each rule requires a time since the last save, and a
@@ -46,8 +47,8 @@ impl SaveRules {
         self.0.is_empty()
     }
 
-    /// Returns how many changes require a save at this time after the last save, if any number
-    /// does.
+    /// Returns the lowest number of changes that triggers a save when `since_save` has passed since
+    /// the last save. Returns `None` if no rule's time has passed yet.
     pub(super) fn changes_due(&self, since_save: Duration) -> Option<u64> {
         let due = self.0.iter().filter(|rule| since_save.as_secs() >= rule.seconds);
         due.map(|rule| rule.changes).min()

@@ -1,9 +1,9 @@
 //! Implements SHUTDOWN, and the save at the end of a process, for a node that has replaced a Redis
 //! server. `save` registers the command.
 //!
-//! The node's own data is always durable. These saves keep Redis' files current for a return to
-//! Redis. A member of a larger cluster saves only on request, because the other members continue to
-//! accept writes.
+//! The node's own data is always durable. These saves keep the RDB and append-only files current,
+//! so that an operator can switch back to Redis. A member of a larger cluster saves only on
+//! request, because the other members continue to accept writes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(5);
 
 /// The options of SHUTDOWN.
 struct ShutdownOptions {
-    /// `None` leaves the decision to the configuration.
+    /// True for SAVE, and false for NOSAVE. With `None`, the configuration decides whether to save.
     saves: Option<bool>,
     is_forced: bool,
 }
@@ -66,7 +66,8 @@ impl PerThreadServer {
     pub async fn save_at_exit(&self) -> bool {
         let Some(saver) = self.saver.borrow().clone() else { return false };
         let (status, saves) = (self.api().status(), saver.status.get());
-        // The applied index covers neither shards nor the writes that other members have applied.
+        // Only a single unsharded node can tell from its applied index that the file is current.
+        // The index covers neither shards nor the writes that other members have applied.
         let is_alone = status.shards.is_empty() && status.members.len() == 1;
         let is_current = is_alone && saves.saved_index == status.applied && !saves.is_rewrite_due;
         is_current || self.save_next(&saver).await
@@ -81,7 +82,8 @@ impl PerThreadServer {
         if self.api().status().members.len() == 1 {
             return save(Consistency::Linearizable).await;
         }
-        // The last members of a cluster that is being stopped have no majority.
+        // Fall back to a stale save if the linearizable save is impossible: when a whole cluster is
+        // being stopped, its last members have no majority.
         if self.api().status().leader != 0 && save(Consistency::Linearizable).await {
             return true;
         }
@@ -118,7 +120,8 @@ impl Session {
                 return Some(Reply::err("Errors trying to SHUTDOWN. Check logs."));
             }
             record.end(Outcome::Ok);
-            // Other clients may have written during the save, which then requires another.
+            // After a successful save, save again at exit, because other clients may have written
+            // in the meantime.
             saver.has_shutdown_saved.set(Some(is_saved));
             server.is_shutdown_requested.send_replace(true);
             // Scripts expect the port to be closed once the command has returned.

@@ -2,14 +2,16 @@
 //! there is evidence that the client has timed out.
 //!
 //! The end of the input does not reveal whether a client has closed its socket or, like `nc -N`,
-//! only its sending side. A TCP reset is no evidence of a timeout either, because a logger closes
-//! without reading its replies. The connection then discards the replies, and stays open until the
-//! node has answered the received writes, so that they still count against the node's limits.
+//! only its sending side. A TCP reset is no evidence of a timeout either, because a fire-and-forget
+//! client, such as a logger, closes without reading its replies. The connection then discards the
+//! replies, and stays open until the node has answered the received writes, so that they still
+//! count against the node's limits.
 //!
-//! A client that closes after a silence is assumed to have timed out. After a shorter wait, only
-//! the reply settles the question, because a closed socket responds with a reset. That is too late
-//! for this client, but it shows that clients are timing out. While they do, the connection also
-//! cancels the queued writes of other clients that have stopped sending.
+//! A client that closes after a period of inactivity is assumed to have timed out. If it closes
+//! sooner, only sending the reply shows whether it has timed out, because a closed socket responds
+//! with a reset. That is too late to cancel this client's writes, but it shows that clients are
+//! timing out. While they do, the connection also cancels the queued writes of other clients that
+//! have stopped sending.
 
 use std::io;
 use std::task::{Context, Poll, ready};
@@ -28,13 +30,14 @@ use crate::session::{ReplyMode, Session};
 
 /// A client is assumed to have timed out if it closes this long after its last command or reply.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
-/// A client that closes sooner after its last command has not waited for the reply at all.
+/// A client that closes less than this long after its last command has not waited for the reply at
+/// all.
 const WAIT_MIN: Duration = Duration::from_millis(20);
 /// For this long after one client has timed out, the node assumes that other clients time out too.
 const STORM_TIME: Duration = Duration::from_secs(1);
 /// While clients are timing out, the queued writes of a half-closed client that may still be
-/// reading are cancelled after this time. The final search of such a client is always cancelled
-/// then.
+/// reading are cancelled after this time. If such a client awaits only an FT.SEARCH, the search is
+/// cancelled after this time even if no clients are timing out.
 const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of a client that has stopped sending while some of its commands awaited replies.

@@ -89,8 +89,9 @@ impl Session {
 
     #[inline]
     fn may_leave_main_thread(&self) -> bool {
-        // After a move, a stale read may need the leader to stay monotonic. A client that reads
-        // stale data expects replies without a leader, so that client does not move.
+        // A client that uses stale reads stays on the main thread. It expects replies even without
+        // a leader, but on another thread, its reads may need the leader in order to stay
+        // monotonic.
         let reads_stale = || {
             matches!(self.consistency.unwrap_or(self.server.consistency), Consistency::Stale { .. })
         };

@@ -10,7 +10,8 @@ use super::queue::BlockedCommandQueue;
 use crate::context::local::ReplicaContext;
 use crate::encoding::frames::tickets::{BlockedCommandMessage, RegistrationEpoch};
 
-/// A worker thread frees the index of more blocked commands than this.
+/// If a former leader's queue holds more blocked commands than this, a worker thread frees its
+/// index, instead of the event loop.
 const FREED_ON_LOOP_MAX: usize = 64;
 
 /// Decodes a list of blocked commands, each preceded by its ID: `(ticket | command)*`.
@@ -77,8 +78,8 @@ impl BlockedCommands<'_> {
         let Some(queue) = self.queue.as_mut().filter(|it| it.is_current(from, epoch)) else {
             return;
         };
-        // A retry in progress can be as late as the end of the log. Otherwise, all retries of the
-        // command are in entries that this leader has already applied.
+        // A retry in progress may be in any entry up to the end of the log. If no retry is in
+        // progress, all retries of the command are in entries that this leader has already applied.
         let index = match self.on.group() {
             Some(group) if queue.is_attempted(ticket) => group.last().0,
             _ => self.on.applied(),
@@ -104,9 +105,10 @@ impl BlockedCommands<'_> {
 }
 
 impl BlockedClients {
-    /// Ends the queue of a node that has lost leadership. Only that node could retry its own
-    /// clients' blocked commands, so their waits can end without a message from the next leader,
-    /// which a partitioned node would never get.
+    /// Closes the queue of blocked commands after this node has lost leadership, and unregisters
+    /// the commands of its own clients unless a retry is in progress. No other node could retry
+    /// those commands, so their waits can end without a message from the next leader, which a
+    /// partitioned node would never get.
     pub(crate) fn stop_leading(&mut self, on: &mut ReplicaContext, queue: BlockedCommandQueue) {
         for (ticket, record) in &queue.waiting.tickets {
             if record.node == on.node && !record.is_attempted() {

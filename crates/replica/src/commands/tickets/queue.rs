@@ -24,8 +24,9 @@ pub(crate) fn is_enough(attempts: WorkEstimate) -> bool {
     attempts.bytes >= ENTRY_BYTES_TARGET || attempts.is_enough()
 }
 
-/// The number of keys that one event loop iteration adds to the index or removes from it.
-/// Thousands of workers on hundreds of queues can arrive together, for example after an election.
+/// The number of keys that one event loop iteration adds to, or removes from, the index of blocked
+/// commands. Thousands of job queue workers that block on hundreds of keys can arrive together, for
+/// example after an election.
 pub(super) const ITERATION_KEYS: usize = 16 * 1024;
 
 /// Pending stream entries become idle without a write, so the leader polls the consumer groups at
@@ -151,13 +152,14 @@ impl BlockedCommandQueue {
         self.waiting.places.keys().for_each(|((db, key), _)| keyspace.unlisten(*db, key));
     }
 
-    /// Continues with the commands for which earlier iterations had no time. Returns true if there
-    /// were any.
+    /// Continues to add and remove the blocked commands that earlier event loop iterations have
+    /// postponed. Returns true if there were any.
     pub(crate) fn catch_up(&mut self, keyspace: &mut Keyspace) -> bool {
         let is_behind = !self.leaving.is_empty() || !self.entering.is_empty();
         self.spent_keys = 0;
         while self.spent_keys < ITERATION_KEYS {
-            // Removals come first, because a command can return under the same ID.
+            // Removals come first, because a removed command can be registered again under the same
+            // ID.
             if let Some((ticket, keys)) = self.leaving.pop() {
                 self.remove_keys(ticket, &keys, keyspace);
             } else if let Some((ticket, (node, part))) = self.entering.pop_first() {

@@ -88,9 +88,10 @@ impl BlockedCommandIndex {
         from_key.take_while(move |place| place.0 == first.0)
     }
 
-    /// The ID, at least `first`, of the oldest command at the key `place` that [may be
-    /// retried](Self::free). Returns `None` if an older command has an element reserved: the queue
-    /// then counts the elements after they are applied.
+    /// Returns the ID, at least `first`, of the oldest command that is blocked on the key `place`
+    /// and [may be retried](Self::free). Returns `None` if an older command has an element
+    /// reserved: the leader's queue then chooses the commands to retry only after the pushes are
+    /// applied.
     pub(crate) fn first_free(&self, place: &AwaitedKey, first: u64) -> Option<u64> {
         let mut tickets = self.places.get(place)?.range(first..).copied();
         let oldest = tickets.find(|it| self.heard(*it).is_some_and(|it| !it.is_attempted()))?;

@@ -133,7 +133,8 @@ impl LocalWriteBatch {
         let mut writes = entry::requests(parts).map(|(bytes, _)| bytes);
         self.reply_handles.iter_mut().map(move |reply_handle| {
             let part = if reply_handle.is_placed() { reads.next() } else { writes.next() };
-            // A write has no encoding if the log has rejected the entry that took its buffer.
+            // A write has no encoding if the batch's buffer was moved into an entry that the log
+            // then rejected.
             (reply_handle, part.unwrap_or_default())
         })
     }
@@ -144,8 +145,8 @@ impl LocalWriteBatch {
         self.reply_handles.into_iter().zip(parts).collect()
     }
 
-    /// Removes the clients of the commands for which `fits` returns true, but leaves the commands
-    /// in the batch, which is in flight.
+    /// Takes out the reply handles, with the encodings, of the commands for which `fits` returns
+    /// true. The commands stay in the batch, because it has already been proposed or forwarded.
     pub(crate) fn detach(
         &mut self,
         fits: impl Fn(&ReplyHandle, &[u8]) -> bool,

@@ -69,15 +69,18 @@ const TIMES_WRITTEN_MAX: usize = ENTRY_BYTES_TARGET / WRITTEN_BYTES / EXPIRE_MAX
 /// round. The engine limits how many keys it prefetches.
 const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 
-/// The first cluster format in which indexes have words, and older indexes are upgraded.
+/// The first cluster format in which search indexes cover the words of text fields, and older
+/// indexes are upgraded to do so.
 const INDEX_UPGRADE_FORMAT: u64 = 6;
-/// The upgrade of an index leaves 1/`UPGRADE_RESERVE` of a memory limit or quota to the clients.
+/// Upgrades of search indexes pause while less than 1/`UPGRADE_RESERVE` of a memory limit or quota
+/// is free, which leaves that memory to the clients.
 const UPGRADE_RESERVE: u64 = 5;
-/// An entry of this size indexes its own words.
+/// A log entry of at least this size also updates the full-text indexes for the documents that it
+/// writes, instead of leaving that work to the background.
 const INDEXED_ENTRY_BYTES: usize = 4096;
-/// The most indexing work in a round attached to client writes, in records. A round of this size
-/// must take longer than the admission window's target, so that entries which need more get
-/// smaller.
+/// The most indexing work, in records, in a cleanup round that is attached to client writes. A
+/// round of this size must take longer than the admission window's target latency, so that the
+/// window shrinks the log entries that would need more indexing.
 const INDEXED_MAX: usize = 96 * 1024;
 const INDEXED_MAX_ON_DISK: usize = 32 * 1024;
 
@@ -129,18 +132,19 @@ fn indexing_limits(on: &ReplicaContext, records_max: usize) -> IndexingLimits {
     let is_full = on.limiting_disk_state() >= DiskState::LowOnSpace
         || (is_over_limit && !on.can_free_memory());
     let mut levels = std::iter::once(on.level()).chain(on.quota_level());
-    // Members that run an older version could not decode the flag.
+    // Members that run an older version could not decode the `pauses_upgrades` flag.
     let pauses_upgrades = on.keyspace().format() >= INDEX_UPGRADE_FORMAT
         && levels.any(|level| level.used > level.limit - level.limit / UPGRADE_RESERVE);
     IndexingLimits { records_max, is_full, pauses_upgrades }
 }
 
-/// Returns the step with which an entry of `bytes` indexes the words that the entry itself writes.
+/// Returns the limits within which a log entry of size `bytes` updates the full-text indexes for
+/// its own writes, or `None` if the entry leaves that work to the background.
 ///
-/// Words need several times the time and memory of their text. With this step, the admission window
-/// measures that time, so a bulk load slows down instead of building a backlog, and the memory
-/// limit sees the postings. A small entry leaves its words to the background unless indexing
-/// `is_behind`.
+/// Indexing a text takes several times the time and memory of storing it. If the entry does that
+/// work, the admission window measures the time, so a bulk load slows down instead of building a
+/// backlog, and the postings count against the memory limit. A small entry does the work only if
+/// background indexing `is_behind`.
 #[inline]
 pub(crate) fn indexing_with_writes(
     on: &ReplicaContext,
@@ -280,7 +284,8 @@ impl CleanupScheduler {
         self.more && self.times_written > 0
     }
 
-    /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
+    /// Starts the cleanup round for the entry at `index`, and returns its limits. `records_put` is
+    /// the total number of records that clients have added.
     pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupLimits {
         self.is_due = false;
         // If rounds overlap, only the first one is tracked to learn whether garbage remains.

@@ -75,7 +75,8 @@ pub(crate) struct Evictor {
     /// The memory limit, and the lowest memory usage at which an entry was proposed since that
     /// limit was set.
     lowest: Option<(u64, u64)>,
-    /// The current memory usage. `None` unless eviction lets the next entry grow the data.
+    /// The memory usage that was measured for the next entry. `None` unless the check of eviction's
+    /// progress has allowed that entry to grow the data.
     pub(crate) admits_at: Option<u64>,
     /// When the queued writes began to wait for eviction.
     behind_since: Option<Mono>,
@@ -106,8 +107,8 @@ impl Evictor {
     ) -> Option<bool> {
         self.admits_at = None;
         if !on.can_free_memory()
-            // The replicated eviction policy, from a restored backup or a removed flag, is about to
-            // be replaced.
+            // This node's configured policy is about to replace the replicated eviction policy,
+            // which came from a restored backup or from a flag that has been removed.
             || policy_to_store(on).is_some()
         {
             self.behind_since = None;
@@ -156,7 +157,8 @@ impl Evictor {
         matches!(self.step, EvictionRoundState::Chosen(_))
     }
 
-    /// Records the memory usage at which the next entry is proposed, if it is a new low.
+    /// Records the memory usage at which the next entry is proposed, if it is the lowest usage
+    /// since the memory limit was set.
     #[inline]
     pub(crate) fn note_entry(&mut self) {
         if let (Some(taken), Some((_, lowest))) = (self.admits_at, &mut self.lowest) {
@@ -279,7 +281,7 @@ impl Evictor {
             live_bytes.saturating_add(held).saturating_add(writes.own.in_flight.bounds().growth);
 
         // After the limit is lowered, usage may be far above it. An entry of writes may then
-        // proceed whenever usage has reached a new low.
+        // proceed whenever usage is lower than it was for every entry since the limit was lowered.
         let lowest = match self.lowest {
             Some((of, lowest)) if limit > of.saturating_add(of / SWAY_SHARE) => (limit, lowest),
             Some((of, lowest)) if limit >= of => (of, lowest),

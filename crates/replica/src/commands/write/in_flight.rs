@@ -48,7 +48,8 @@ pub(crate) struct ProposedEntry {
     pub(crate) answers: usize,
     /// The Pub/Sub messages that the entry does not carry. They are published when it is applied.
     pub(crate) messages: Vec<Message>,
-    /// True if the entry carries messages for a shard router that this node serves.
+    /// True if the entry contains Pub/Sub messages from scripts of this node's own sessions. The
+    /// shard router that sent a script publishes its messages.
     pub(crate) has_logged_messages: bool,
     pub(crate) bounds: EntryGrowthBounds,
     pub(crate) since: Mono,
@@ -115,7 +116,8 @@ impl InFlightWrites {
         taken.map(|(_, sent)| sent).collect()
     }
 
-    /// Implements the planted bugs that take writes without evidence.
+    /// Removes in-flight writes without proof that they are lost. Only the deliberate bugs that
+    /// test the simulator call this.
     pub(crate) fn take_unproven(&mut self, fits: impl Fn(&ForwardedBatch) -> bool) -> LostWrites {
         assert!(PlantedBug::ALL.iter().any(|bug| planted::is(*bug)), "no bug is planted");
         let is_lost_lead = planted::is(PlantedBug::LostLeadIsNotApplied);
@@ -138,8 +140,8 @@ impl InFlightWrites {
     ) -> Option<ForwardedBatch> {
         let rest = number.wrapping_add(count);
         if self.split_forwarded(rest) {
-            // The leader is making progress, so restart the timeouts of the rest and of later
-            // batches.
+            // The leader is making progress, so restart the timeouts of this batch's remaining
+            // writes and of later batches.
             self.forwarded.range_mut(rest..).for_each(|(_, sent)| sent.since = now);
         }
         self.split_forwarded(number);
@@ -186,7 +188,8 @@ impl InFlightWrites {
                 continue;
             }
             let overdue = batch.detach(|reply_handle, _| {
-                // An element that is popped after its pop has timed out would be lost.
+                // Keep waiting for a pop: if it timed out and was applied later, its element would
+                // be lost.
                 let awaits_element =
                     reply_handle.guards_element() && on.awaits_pop(reply_handle, since);
                 !awaits_element
@@ -205,7 +208,8 @@ impl InFlightWrites {
         oldest
     }
 
-    /// True if a write may have messages, which no other member can publish.
+    /// True if an in-flight write may contain a script's Pub/Sub messages, which no other member
+    /// can publish.
     pub(crate) fn has_messages(&self) -> bool {
         self.proposed.iter().any(|it| !it.messages.is_empty() || it.has_logged_messages)
             || self.forwarded.values().any(|sent| sent.batch.work.scripts > 0)

@@ -79,7 +79,8 @@ impl FollowerBatches {
             tracing::warn!(from = from.0, %error, "malformed batch from a member");
             ForwardRefusal::Unusable
         })?;
-        // A member replies to a write by applying it, and a snapshot would skip that reply.
+        // Reject the batch of a member that needs a snapshot. A member gets the reply to a write by
+        // applying its entry, and the snapshot would skip that entry.
         if !on.group().is_some_and(|group| group.is_in_log(from)) {
             return Err(ForwardRefusal::NeedsSnapshot);
         }

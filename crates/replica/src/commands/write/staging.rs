@@ -112,8 +112,8 @@ pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
             || keyspace.fetch_sources(db, spec, args).is_some())
 }
 
-/// True if the writing `transaction` is submitted in pieces. As for a command, an idempotency key
-/// rules that out.
+/// True if the writing `transaction` is so large that it is submitted in pieces. Like a single
+/// command, a transaction with an idempotency key is never split.
 pub(crate) fn is_staged(on: &ReplicaContext, transaction: &Transaction) -> bool {
     let bytes_max = on.settings.staged_above_bytes.min(COMMAND_BYTES_MAX);
     (transaction.calls.len() > UNSTAGED_COMMANDS_MAX || transaction_bytes(transaction) > bytes_max)
@@ -454,7 +454,8 @@ impl StagingQueue {
 }
 
 impl StagingRequest {
-    /// Executes the command as one long entry, unless its result is too large for that.
+    /// Queues the command as a single slow log entry, or replies with an error if its result is too
+    /// large for the free memory.
     fn push(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
         match refusal_unstaged(on, self.db, self.spec, self.args.as_args()) {
             Some(refusal) => on.answer(self.reply_handle, Ok(refusal)),

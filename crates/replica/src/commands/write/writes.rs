@@ -196,7 +196,8 @@ impl PendingWrites {
                 return self.retry(on, vec![batch]);
             }
             // The leader rejects a batch as a whole, so retry the writes that can't grow the data.
-            // If there are no others, the disk is too full even for deletions.
+            // If the batch has no write that can grow the data, the disk is too full even for
+            // deletions, and the whole batch fails.
             ForwardRefusal::Full => {
                 let full = on.disk_full_cause().error();
                 if let Some(growing) = batch.extract(|class| class == CommandClass::GrowingWrite) {
@@ -269,7 +270,8 @@ impl PendingWrites {
             self.retry(on, late.into_iter().map(|sent| sent.batch).collect());
         }
         let mut oldest = self.in_flight.expire(on);
-        // Writes that wait behind a script don't time out: the busy threshold limits their wait.
+        // Writes that wait behind a script don't time out, because the busy reply threshold limits
+        // their wait.
         while !is_trying
             && let Some(since) = self.first().map(|batch| batch.since)
             && on.is_overdue(CommandStage::Waiting, since, false)

@@ -21,7 +21,8 @@ const SCRIPT_COST: u32 = 4 * MICROSECOND_COST;
 const INDEXED_BYTE_COST: u32 = 8;
 /// The commands whose execution time does not follow from their size.
 const TIMED: Flags = Flags::TRIED.with(Flags::COPIES).with(Flags::WALKS);
-/// A script is recognized by its length and this many of its last bytes.
+/// A script's cost estimate is looked up by a hash of the script's length and this many of its last
+/// bytes.
 const HASHED_BYTES_MAX: usize = 240;
 /// The maximum number of scripts and commands whose execution time is remembered.
 const ESTIMATES_MAX: usize = 4096;

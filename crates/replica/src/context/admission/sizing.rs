@@ -63,7 +63,8 @@ impl WindowSizer {
         {
             self.resize(window, round, now().since(round.began));
         }
-        // A measurement begins only with a new write, because older writes have a head start.
+        // A measurement begins only when a write has just been admitted. Older writes have already
+        // spent part of their latency, so the measured time would be too short.
         let has_new = std::mem::replace(&mut self.admitted, window.admitted()) != self.admitted;
         if has_new && self.round.is_none() && window.occupied() > 0 {
             let cost = window.occupied();
@@ -86,7 +87,8 @@ impl WindowSizer {
             Some(excess) if round.is_uncongested => *latency += (excess / 4).min(LATENCY_STEP_MAX),
             Some(_) => {}
         }
-        // Under load, a write also waits for part of the commit before its own.
+        // The factor 3/2 allows for the fact that, under load, a write also waits for part of the
+        // previous entry's commit.
         let target = *latency * 3 / 2 + QUEUE_TIME;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
         let justified = round.cost.saturating_mul(micros(target)) / micros(took);

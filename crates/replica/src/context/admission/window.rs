@@ -31,7 +31,7 @@ pub(crate) struct WritePermit {
 }
 
 impl WritePermit {
-    /// Returns the demand with which the write was admitted, for a retry.
+    /// Returns the estimated cost and the priority with which the write was admitted, for a retry.
     pub(crate) fn demand(self) -> WriteDemand {
         let Self { base_cost: cost, signature, is_script, is_urgent, .. } = self;
         WriteDemand { cost, signature, is_script, is_urgent }

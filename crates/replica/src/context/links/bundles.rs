@@ -10,9 +10,10 @@
 //! If the leader fails while a bundle is pending, only a follower that got its appends without
 //! delay can win the election.
 //!
-//! A commit needs both the leader's disk and a follower, so the first of those two wake-ups would
-//! only start the timer. With a fast disk, the timer [starts early](DelayedAppends::start_timer)
-//! instead, and the leader sleeps until the follower responds.
+//! A commit needs both the leader's log write and a follower's response, and each of them wakes the
+//! leader. The first wake-up would only start the timer for an overdue commit. With a fast disk,
+//! that timer [starts early](DelayedAppends::start_timer) instead, and the leader sleeps until the
+//! follower responds.
 
 use std::collections::BTreeMap;
 use std::task::Context;

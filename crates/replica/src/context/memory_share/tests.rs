@@ -21,7 +21,8 @@ fn at(seconds: u64) -> Mono {
     Mono::default() + Duration::from_secs(seconds)
 }
 
-/// A member of `neighbours` that holds `held` MiB, and has keys to evict unless it is the root.
+/// Creates the memory budget of a replica with `held` MiB of data, on the node whose counters are
+/// `neighbours`. The replica has keys to evict unless it belongs to the root group.
 fn member(
     neighbours: &NodeUsageCounters,
     is_root: bool,
@@ -115,7 +116,8 @@ fn a_leader_with_the_disk_engine_grows_only_as_far_as_other_nodes_have_space() {
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
     leader.hear([NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 109);
-    // The leader keeps the memory that the shard uses on other nodes, although its copy is smaller.
+    // The leader's limit covers the 300 MiB that the shard uses on other nodes, although the
+    // leader's own copy of the data is smaller.
     (leader.granted_bytes, leader.told_bytes) = (Some(LIMIT), Some(300 * MIB));
     assert_eq!(leader.take_limit(true, true) / MIB, 312);
 }
@@ -250,7 +252,8 @@ proptest! {
             machine.shards.iter_mut().for_each(TestShard::look);
             let held = machine.held();
             prop_assert!(held <= LIMIT + reserve(LIMIT), "{held}: {:?}", machine.shards);
-            // The planner of splits and moves keeps a tenth free, and relies on this.
+            // No shard may reach its limit while a tenth of the node's memory is free. The planner
+            // of splits and moves keeps that tenth free, and relies on this property.
             let have_room = machine.shards.iter().all(|it| it.held() < it.limit);
             prop_assert!(have_room || held > LIMIT - LIMIT / 10, "{held}: {:?}", machine.shards);
         }

@@ -3,7 +3,8 @@
 //!
 //! When they share memory with Redis keys, versioned writes may exceed the memory limit by the
 //! memory reserve. Consumers of Redis job queues use that reserve too, so while versioned data
-//! exists, their maximum is lower by a sixteenth of the limit.
+//! exists, the part of the reserve that those consumers may use is smaller by a sixteenth of the
+//! limit.
 
 use super::UsageAndLimit;
 use crate::context::local::{ReplicaContext, reserve};

@@ -26,7 +26,8 @@ pub(crate) struct OutageClock {
     leaderless: u32,
     /// Ticks since this node was last connected to a leader.
     disconnected: u32,
-    /// Ticks of the current outage that stalled disks explain.
+    /// The ticks without a leader that were not counted as an outage, because the election was only
+    /// waiting for stalled disks.
     excused: u32,
     /// A majority is reachable, but its disks are too slow to complete an election.
     pub(crate) are_disks_stalled: bool,

@@ -43,7 +43,8 @@ impl ReplicaContext {
     /// Returns the timeout of an ordinary command in the current service state.
     pub(crate) fn timeout(&self, progress: CommandStage) -> Duration {
         self.duration(match (self.service.timeout(), progress) {
-            // The next leader may still commit the write, and a result is better than none.
+            // Wait longer than one election for an in-flight write: the next leader may still
+            // commit it, and its result is more useful than an unknown outcome.
             (TimeoutClass::Election, CommandStage::InFlight) | (_, CommandStage::Stalled) => {
                 TimeoutClass::Short
             }
@@ -60,7 +61,8 @@ impl ReplicaContext {
         since: Mono,
         is_for_worker: bool,
     ) -> bool {
-        // A node that shuts down will execute nothing later, so only the outcome is worth a wait.
+        // A node that shuts down starts no more commands, so only a write that is already in flight
+        // gets the long timeout.
         let can_outlast = progress == CommandStage::InFlight || !self.is_ending();
         let timeout = if is_for_worker && can_outlast {
             self.duration(TimeoutClass::Long)

@@ -13,8 +13,9 @@ use super::{ReplyHandle, SharedSession};
 pub(super) type HeldMessages = BTreeMap<u64, (Vec<Message>, Option<Charge>)>;
 
 impl SharedSession {
-    /// Makes the session keep the logged messages of its scripts, which the node would otherwise
-    /// publish. The caller must then call [`SharedSession::take_messages`] after each reply.
+    /// Makes the session keep the Pub/Sub messages that its scripts have put into the log, which
+    /// the node would otherwise publish. The caller must then call [`SharedSession::take_messages`]
+    /// after each reply.
     pub fn hold_messages(&self) {
         self.0.borrow_mut().messages.get_or_insert_default();
     }

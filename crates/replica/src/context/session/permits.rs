@@ -149,7 +149,7 @@ impl SharedSession {
         Some((self.0.borrow_mut().permits.queued_in.insert(flow).clone(), cost))
     }
 
-    /// Returns the user and the connection whose turns the session's requests use.
+    /// Returns the user and the connection under which the session's requests wait in a fair queue.
     pub(super) fn flow(&self) -> UserConnectionKey {
         let connection = self.current_sender().map_or(0, |it| xxh3_64(it.actor.addr.as_bytes()));
         let permits = &self.0.borrow().permits;
@@ -170,7 +170,8 @@ impl SharedSession {
         state.permits.withdrawn_until = state.base + state.answers.len() as u64;
     }
 
-    /// A retry does not count as withdrawn, because a leadership transfer must cause no errors.
+    /// True if the client no longer waits for the session's first queued command. A command that is
+    /// being retried never counts as withdrawn, because a leadership transfer must cause no errors.
     pub(crate) fn is_next_held_withdrawn(&self) -> bool {
         let state = self.0.borrow();
         let withdrawn = state.wait.retried.end..state.permits.withdrawn_until;

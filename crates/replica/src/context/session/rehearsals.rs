@@ -13,7 +13,8 @@ impl SessionState {
 }
 
 impl SharedSession {
-    /// True if a rehearsal could start at once.
+    /// True if a write could start at once as a rehearsal (a run as a read, without a log entry),
+    /// because the session has no queued commands and runs only other rehearsals.
     #[inline]
     pub(crate) fn may_rehearse(&self) -> bool {
         let state = self.0.borrow();
@@ -22,13 +23,14 @@ impl SharedSession {
 }
 
 impl ReplyHandle {
-    /// True if an earlier command has returned to the session, and so has not taken effect yet.
+    /// True if an earlier command was put back into the session's queue, and so has not taken
+    /// effect yet.
     pub(crate) fn follows_returned(&self) -> bool {
         self.session.0.borrow().held.front().is_some_and(|held| held.number < self.number)
     }
 
-    /// Turns the rehearsal of a pop that is about to block into a write, like any blocked command.
-    /// Returns the session, whose queued commands may now start.
+    /// Reclassifies a pop that ran as a read (a rehearsal) and is about to block: like any blocked
+    /// command, it counts as a write. Returns the session, whose queued commands may now start.
     pub(crate) fn become_write(&mut self) -> SharedSession {
         let mut state = self.session.0.borrow_mut();
         state.finish(self, None);

@@ -57,7 +57,7 @@ impl ReplyHandle {
         self.session.0.borrow().senders.of(self.number)
     }
 
-    /// Returns the user and the connection whose turns this command uses in a fair queue.
+    /// Returns the user and the connection under which this command waits in a fair queue.
     pub(crate) fn flow(&self) -> UserConnectionKey {
         self.session.flow()
     }
@@ -152,7 +152,9 @@ impl ReplyHandle {
         let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
         let mut earlier = state.answers.iter().take(before);
         if state.account.get().is_some_and(|account| account.bytes() > UNREAD_BYTES_FREE) {
-            // The next large reply must not wait for memory that only later replies can free.
+            // Wait only while an earlier reply is missing or is charged to the pool. Otherwise the
+            // charged memory belongs to later replies, which the client can't collect before this
+            // one.
             return earlier.any(|answer| !matches!(answer, Some((_, None))));
         }
         earlier.any(|answer| matches!(answer, Some((_, Some(_)))))
@@ -165,7 +167,7 @@ impl ReplyHandle {
         Some(state.account_in(state.pool.as_ref()?).clone())
     }
 
-    /// Returns how this read may return many elements.
+    /// Returns whether this read may return a multi-element reply in encoded form.
     pub(crate) fn list_form(&self) -> ListFormat {
         self.session.0.borrow().list_form
     }

@@ -157,7 +157,8 @@ mod tests {
 
     const ACL_VERSION: AclVersion = AclVersion(7);
 
-    /// Keeps and rejects a write with an idempotency key, and returns what the router would get.
+    /// Saves a write with an idempotency key for resubmission, rejects it as if a split had moved
+    /// its keys, and returns the resubmission that the router would get.
     fn rejected(scope: Option<FullScope>, put: impl FnOnce(&mut Vec<u8>)) -> Option<Resubmission> {
         let mut part = Vec::new();
         entry::put_once(&mut part, b"client", 5, 0);

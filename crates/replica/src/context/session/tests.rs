@@ -112,7 +112,8 @@ fn an_uncollected_large_reply_delays_only_the_later_reads_of_its_session() {
     let reads = [(); 4].map(|()| go(&session, READ));
     let [first, second, third, last] = reads;
     let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
-    // The client can't collect this reply before the first, which must therefore not wait for it.
+    // The client can't collect the second reply before the first, so the first read must not wait
+    // for the second reply's memory.
     drop(second.answer(list, 1));
     assert!(!first.is_behind() && third.is_behind());
     drop((first.answer(Ok(Reply::Nil), 1), third.answer(Ok(Reply::Nil), 1)));
@@ -182,7 +183,8 @@ fn a_read_waits_for_earlier_writes_and_delays_later_commands() {
     assert_eq!(answers(&session), [Reply::Ok, Reply::Nil, Reply::Ok]);
 }
 
-/// Holds a read, and immediately places it between writes, as an unsent write batch allows.
+/// Queues a read in the session, and immediately starts it as a read that joins an unsent write
+/// batch.
 fn place(session: &SharedSession) -> ReplyHandle {
     hold(session, READ);
     session.release(true, &ScanReadCounter::default()).unwrap().0
@@ -243,7 +245,7 @@ fn reads_held_behind_a_sent_write_join_the_batch_of_the_next_write() {
     let (reads, write) = session.release_with_reads(&ScanReadCounter::default()).unwrap();
     assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
-    // Nothing is held any more.
+    // The session's queue is empty, so a new write starts at once.
     drop((reads, write, gone, go(&session, CommandKind::Write)));
     let writes: Vec<_> = (0..2).map(|_| go(&session, CommandKind::Write)).collect();
     for kind in [READ, ALONE, CommandKind::Write] {

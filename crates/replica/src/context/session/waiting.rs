@@ -31,9 +31,10 @@ pub(super) struct SuspensionState {
     pub(super) is_suspended: bool,
     /// True while the session is in [`ReplicaContext::waiting`].
     is_listed: bool,
-    /// True only during [`ReplicaContext::take_back`].
+    /// True if the session's queue is out of order, which happens only during
+    /// [`ReplicaContext::take_back`].
     is_unsorted: bool,
-    /// When the session's oldest returned command began to wait.
+    /// When the oldest command that was put back into the session's queue began to wait.
     since: Mono,
     /// The numbers of the commands that had waited when the session last resumed.
     pub(super) retried: Range<u64>,
@@ -126,7 +127,8 @@ impl ReplicaContext {
             state.held.push_back(QueuedCommand { number, kind, part, demand });
         }
         for session in sessions {
-            // Inserting each command at its position would take quadratic time.
+            // Sort the queue once, because inserting each command at its position would take
+            // quadratic time.
             let mut state = session.0.borrow_mut();
             if std::mem::take(&mut state.wait.is_unsorted) {
                 state.held.make_contiguous().sort_by_key(|held| held.number);

@@ -55,7 +55,8 @@ impl Drop for JobGuard {
     }
 }
 
-/// One session's relation to the jobs of its application.
+/// A session's part in tracking the jobs of its application (all connections with the same user and
+/// host).
 #[derive(Debug, Default)]
 pub(super) struct JobWorkerState {
     /// `None` for the node's own sessions.
@@ -82,8 +83,8 @@ impl JobWorkerState {
         self.job = None;
     }
 
-    /// Records whether the new command `number` belongs to a job. The command keeps its timeout if
-    /// the job ends before the command does.
+    /// Records whether a job queue worker sent the new command `number` during a job. The command
+    /// then keeps the long timeout even if the job ends before the command does.
     #[inline]
     pub(super) fn note_command(&mut self, number: u64) {
         if self.is_in_job() {

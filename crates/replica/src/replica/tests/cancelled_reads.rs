@@ -13,7 +13,7 @@ use super::world::ReplicaFixture;
 fn a_read_that_waits_for_a_worker_thread_runs_only_if_its_client_is_still_connected() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
-    // Elements of this length have a record each.
+    // List elements of this length are stored as one engine record each.
     world.submit([&["RPUSH", "list"][..], &vec![&*"x".repeat(256); 40_000]].concat());
     world.pass_ms(90);
     for (lane, read) in [

@@ -64,7 +64,8 @@ pub(super) struct Cluster {
     network: Rc<Network>,
     /// The node whose frames are lost without notice, as in a partition.
     pub(super) isolated: Option<NodeId>,
-    /// The node that is isolated as soon as any node shows a line with this text.
+    /// A node and a text: the node is isolated as soon as any node writes that text to the test
+    /// output.
     pub(super) isolate_at: Option<(NodeId, String)>,
     ticks: u64,
     pub(super) shown: String,

@@ -15,7 +15,8 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// Runs `command`, and drops all resulting frames from and to the worker's node.
+/// Runs `command` on `node`, and drops all resulting frames from and to n3, the node of the client
+/// called `worker`.
 fn run_with_lost_frames(cluster: &mut Cluster, node: usize, command: &str) {
     cluster.isolated = Some(NodeId(3));
     cluster.nodes[node].command(command);

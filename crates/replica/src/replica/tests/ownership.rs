@@ -12,7 +12,7 @@ use crate::encoding::shards::{GroupShardingRole, Ownership};
 
 const OWN: Scope = Scope::Slots { first: 8192, last: 16_383 };
 
-/// Sends `requests` as one pipeline. Each write has the idempotency key of its text.
+/// Sends `requests` as one pipeline. Each write uses its own text as its idempotency key.
 fn ask(world: &mut ReplicaFixture, requests: &[(Scope, &str)]) -> Vec<Answer> {
     let session = world.replica.open_session();
     for (scope, line) in requests {
@@ -42,7 +42,8 @@ fn a_request_for_keys_of_another_shard_is_rejected_and_has_no_effect() {
     let script = "EVAL return(redis.call('INCR','a')) 1 a";
     let partly = Scope::Slots { first: 8191, last: 8192 };
     for foreign in [Scope::slot(0), partly, Scope::Databases, Scope::Root] {
-        // A read alone, a read between writes, and writes with and without a trial.
+        // Send a single read, a read between writes, a plain write, and a script, which the leader
+        // executes speculatively.
         let read = (foreign, "GET a");
         let mut answers = ask(&mut world, &[read]);
         answers.extend(ask(&mut world, &[(foreign, "INCR a"), read, (foreign, script)]));
@@ -52,7 +53,8 @@ fn a_request_for_keys_of_another_shard_is_rejected_and_has_no_effect() {
         }
     }
     let of_a = Scope::of_key(0, b"a");
-    // The trial must not count the refused write either, or the script would answer 3.
+    // The leader's speculative execution must skip the refused INCRBY too, or the script would
+    // return 3.
     let requests = [(partly, "INCRBY a 1"), (OWN, "INCR a"), (of_a, script), (of_a, "GET a")];
     let answers = ask(&mut world, &requests);
     assert_eq!(answers[1..], [Reply::Int(1), Reply::Int(2), Reply::bulk(b"2")].map(Ok));

@@ -57,7 +57,8 @@ fn setups(count: u64, options: &[(&str, &str)]) -> Vec<ReplicaSetup> {
                 ("misapplies" | "rots", node) if position(node) != at => {}
                 // This node writes a record differently, so its digest differs from then on.
                 ("misapplies", _) => setup.members[0].1.instance += 1,
-                // This node's engine has a record that nobody wrote. Its digest is right.
+                // This node's engine has a record that no command wrote, so its state digest still
+                // matches the other nodes' digests.
                 ("rots", _) => setup.engine.put(&[1, 0xff], Bytes::from_static(b"rot")).unwrap(),
                 _ => panic!("unknown option {option:?}"),
             }
@@ -124,7 +125,8 @@ impl ScriptRunner {
             }
             ["kill", node] => assert!(cluster.nodes[position(node)].replica.kill_script()),
             ["isolate", node] => cluster.isolated = Some(id(node)),
-            // Isolates the node later, before another node gets the entry or piece with this text.
+            // Isolates the node as soon as this text appears in the test output, so before another
+            // node gets the log entry that contains the text.
             ["isolate", node, "at", text] => cluster.isolate_at = Some((id(node), text.to_owned())),
             ["disconnect", node] => cluster.disconnect(id(node)),
             ["heal"] => cluster.heal(),

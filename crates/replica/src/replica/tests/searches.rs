@@ -14,7 +14,7 @@ fn with_indexes() -> ReplicaFixture {
         // The text ends at the NUL byte, so a search counts the work without taking that long.
         world.submit(vec!["HSET", name, "t", &"\0".repeat(bytes)]);
     }
-    // Elements of this length have a record each.
+    // List elements of this length are stored as one engine record each.
     world.submit([&["RPUSH", "list"][..], &vec![&*"x".repeat(256); 40_000]].concat());
     world.pass_ms(300);
     world
@@ -122,7 +122,8 @@ fn another_users_search_does_not_wait_for_a_whole_pipeline_of_searches() {
     assert!(world.shown.ends_with("busy < [0]\nlight < [0]\n"), "{}", world.shown);
 }
 
-/// A backlog would later add several times its size to the memory, and would delay eviction.
+/// A backlog of unindexed text would later add several times its size to the memory use, and would
+/// delay eviction.
 #[test]
 fn a_large_write_indexes_its_own_words_without_waiting_for_housekeeping() {
     let world = &mut with_indexes();
@@ -134,7 +135,8 @@ fn a_large_write_indexes_its_own_words_without_waiting_for_housekeeping() {
     }
 }
 
-/// At the cost of its bytes alone, the smallest window would admit more text than an entry indexes.
+/// If such a write were charged only for its bytes, even the smallest admission window would admit
+/// more text than one log entry can index.
 #[test]
 fn a_write_whose_words_are_indexed_takes_more_of_the_admission_window() {
     let world = &mut with_indexes();

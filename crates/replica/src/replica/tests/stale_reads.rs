@@ -20,7 +20,8 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// Runs `command` without letting time pass. Returns the reply if it is addressed to the reader.
+/// Runs `command` without letting time pass. Returns the reply that the client called `reader`
+/// receives meanwhile, if any.
 fn run(cluster: &mut Cluster, node: usize, command: &str) -> Option<String> {
     cluster.shown.clear();
     cluster.nodes[node].command(command);

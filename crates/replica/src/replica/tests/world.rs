@@ -210,7 +210,7 @@ pub(super) struct ReplicaFixture {
     /// The index of the last entry that was written to the test output.
     shown_to: Index,
     leads: bool,
-    /// The status whose changes were shown last.
+    /// The replica's status when its changes were last written to the test output.
     status: Status,
     pub(super) shown: String,
 }
@@ -460,11 +460,11 @@ impl ReplicaFixture {
                 unreachable!("an entry is described as one")
             };
             let mut text = &*data;
-            // The arguments of the steps of staging are records.
+            // Omit the arguments of STAGE.PUT and STAGE.PUBLISH, which are encoded records.
             if let Some(at) = text.find("STAGE.P") {
                 text = &text[..text[at..].find(' ').map_or(text.len(), |end| at + end)];
             }
-            // The value of `large` is a row of dots.
+            // Shorten the value that the script command `large` sets, which is a long run of dots.
             if let Some(at) = text.find("....") {
                 text = &text[..at + 3];
             }

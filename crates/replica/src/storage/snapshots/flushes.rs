@@ -33,7 +33,8 @@ pub(crate) struct FlushScheduler {
     retry_at: Mono,
     /// When the engine was last asked to reclaim disk space.
     tidied_at: Option<Mono>,
-    /// The work since the last flush, as the size of a log that takes as long to replay.
+    /// The work of applying the entries since the last flush, converted to the size of an ordinary
+    /// log that would take as long to replay.
     pub(super) replay_bytes: u64,
 }
 

@@ -48,7 +48,8 @@ pub(crate) struct SnapshotBuilder {
     /// The size of the newest snapshot file.
     pub(crate) bytes: u64,
     pub(crate) made: u64,
-    /// The work since the last snapshot, as the size of a log that takes as long to replay.
+    /// The work of applying the entries since the last snapshot, converted to the size of an
+    /// ordinary log that would take as long to replay.
     pub(super) replay_bytes: u64,
 }
 
@@ -78,7 +79,9 @@ impl SnapshotBuilder {
         let stats = on.keyspace().engine().stats();
         let state_bytes = stats.payload_bytes;
         let usual_bytes = on.settings.snapshot_log_bytes;
-        // A snapshot would delay a staged request, and store pieces that are about to be removed.
+        // Don't count the pieces of large requests that are being written in several entries
+        // (staged). A snapshot would delay such a request, and store pieces that are about to be
+        // removed.
         let staged_bytes = on.keyspace().staged_bytes();
         let lasting_bytes = log_bytes.max(self.replay_bytes).saturating_sub(staged_bytes);
         let sizes = LogAndStateSizes { log_bytes, state_bytes, usual_bytes };

@@ -115,8 +115,8 @@ impl SnapshotReceiver {
         on.lanes.snapshot_receive.submit(Box::new(move || {
             let taken = lock(&receiver).take(from, &piece, || sink_factory.open());
             drop(piece);
-            // Report the piece before restoring the state, so that the node accepts pieces of the
-            // next snapshot meanwhile.
+            // Report the piece as processed before restoring the state, so that the node accepts
+            // pieces of the next snapshot meanwhile.
             jobs.tell(StorageJob::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
             let restored = taken.and_then(|(arrival, snapshot_sink)| {

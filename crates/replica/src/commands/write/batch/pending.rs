@@ -145,7 +145,7 @@ impl PendingWrites {
         removed
     }
 
-    /// Returns the batch that was last removed to the front of the queue.
+    /// Puts the most recently removed batch back at the front of the queue.
     pub(crate) fn restore(&mut self, batch: LocalWriteBatch) {
         debug_assert!(batch.writes() > 0, "no entry is made for reads alone");
         debug_assert_eq!(batch.moved_bytes, 0, "an entry still owns the writes of this batch");

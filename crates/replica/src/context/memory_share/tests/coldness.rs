@@ -16,7 +16,8 @@ fn sample(shard: &mut TestShard, class: usize) {
     shard.look();
 }
 
-/// Builds a node from each shard's MiB that cannot be evicted, its evictable MiB, and their class.
+/// Builds a node with two shards. Each tuple holds a shard's unevictable MiB, its evictable MiB,
+/// and the coldness class of the evictable data.
 fn node(shards: [(u64, u64, usize); 2]) -> TestNode {
     let mut machine = TestNode::new(shards.len());
     for (shard, (lasting, cached, class)) in machine.shards.iter_mut().zip(shards) {
@@ -27,7 +28,7 @@ fn node(shards: [(u64, u64, usize); 2]) -> TestNode {
     machine
 }
 
-/// Lets every shard evict down to its part, and returns the resulting sizes in MiB.
+/// Lets every shard evict down to its share of the memory, and returns the resulting sizes in MiB.
 fn evict(machine: &mut TestNode) -> [u64; 2] {
     machine.shards.iter_mut().for_each(TestShard::look);
     [0, 1].map(|at| {

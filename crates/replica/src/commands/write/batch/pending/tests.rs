@@ -1,4 +1,5 @@
-//! Tests how batches are filled, split and ordered, and which batches a piece of evidence reclaims.
+//! Tests how batches are filled, split and ordered, and which batches each `WriteLossProof` proves
+//! to be lost.
 
 use std::time::Duration;
 
@@ -316,7 +317,8 @@ fn a_forwarded_batch_is_split_if_its_tail_is_refused_before_its_head_is_applied(
     let counts = |sent: Option<ForwardedBatch>| {
         sent.map(|it| (it.batch.writes(), it.batch.reply_handles.len()))
     };
-    // The refusal of the last two overtakes the entries with the first three.
+    // The leader's refusal of the last two writes arrives before the entries with the first three
+    // writes are applied.
     assert_eq!(
         counts(
             writes.in_flight.reclaim(WriteLossProof::Refused { number: first + 3 }).forwarded.pop()
