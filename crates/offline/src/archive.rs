@@ -102,7 +102,7 @@ impl ReplayState {
         self.check_format()
     }
 
-    /// The plan of a split, if its SPLIT is the last entry that was applied.
+    /// Returns the plan of a shard split, if the last applied entry is that split's SPLIT entry.
     pub fn just_split(&self) -> Option<&Split> {
         let record = self.machine.catalog().split()?;
         let is_last =
@@ -140,7 +140,8 @@ impl ReplayState {
         self.machine.catalog().slots()
     }
 
-    /// Returns the record of the keys that the state serves, or `None` for the root group.
+    /// Returns the shard's ownership record, which says which keys it owns, or `None` for the root
+    /// group.
     pub fn ownership(&self) -> Option<&Ownership> {
         self.machine.catalog().ownership()
     }

@@ -442,12 +442,14 @@ struct GroupParams<'a> {
 }
 
 impl GroupParams<'_> {
-    /// Returns the record of the only member, which adds its addresses as soon as it leads.
+    /// Returns the member table row of the new cluster's only member. The row has no addresses,
+    /// because the member adds them as soon as it is the leader.
     fn member(&self, config: &Config) -> Member {
         Member { name: config.id.clone(), instance: self.identity.instance, ..Member::default() }
     }
 
-    /// Returns the first term of the group whose part `block_reader` is at.
+    /// Returns the first Raft term of the restored group whose backup part `block_reader` is
+    /// reading.
     fn term_after(block_reader: &BlockReader<'_>) -> Term {
         Term(block_reader.header().term.0 + 1)
     }

@@ -6,7 +6,8 @@ use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_keyspace::snapshot::{CountsReader, DatabaseCounts, KeyCounts};
 use quorate_node::backup::{BackupError, BlockReader, TableOfContents};
 
-/// The record of the databases ends within this many bytes of a group's snapshot stream.
+/// The record with the key counts of all databases ends at most this many bytes after the start of
+/// a group's snapshot stream.
 const COUNTED_BYTES_MIN: u64 = 4096;
 /// How much of the file [`census`] reads to find the counts that are not in the header.
 const READ_BYTES_MAX: u64 = 64 << 20;
@@ -35,7 +36,8 @@ pub struct ShardCounts {
 }
 
 impl BackupCounts {
-    /// Returns the total numbers of keys, without the keys that are known to be in listed caches.
+    /// Returns the total key counts, excluding the keys that are known to be configured as cache
+    /// data.
     pub fn counts_without_caches(&self) -> KeyCounts {
         let mut keys = 0_u64;
         for shard in &self.shards {
@@ -110,8 +112,9 @@ fn read_shards(
     Ok(shards)
 }
 
-/// Reads the current part at least up to the record of the databases, and then until the census is
-/// complete or `file_bytes_max` bytes of the file have been read.
+/// Reads the key counts from the current part of the backup. Reads at least up to the record with
+/// the counts of all databases, and then until the counts are complete or `file_bytes_max` bytes of
+/// the file have been read.
 fn read_part(
     block_reader: &mut BlockReader<'_>,
     file_bytes_max: u64,

@@ -20,7 +20,8 @@ pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &StateMachine) -> Res
         }
         None if shard == ShardId::ROOT && (slots.count() == 0) == (count > 0) => Ok(()),
         None if shard == ShardId::ROOT => {
-            // The first shard enters the map shortly after the root group releases its keys.
+            // A root group without slots implies at least one shard, because the shard map lists
+            // the first shard only shortly after the root group has released its keys.
             let own = catalog.shard_map().map_or(0, |map| map.count());
             let own = own.max((slots.count() == 0).into());
             Err(format!(
@@ -50,7 +51,8 @@ pub(crate) fn subtract(mut owner: Ownership, newer: &Ownership) -> Option<Owners
     Some(owner)
 }
 
-/// Returns true if the record `stored` has all keys of `wanted`, another record of the same shard.
+/// Returns true if the ownership record `stored` includes all keys of `wanted`, which is another
+/// ownership record of the same shard.
 pub(crate) fn covers(stored: &Ownership, wanted: &Ownership) -> bool {
     let namespaces = stored.namespaces.overlapping(&wanted.namespaces, wanted.namespace);
     namespaces.iter().all(|namespace| *namespace == stored.namespace)
@@ -64,7 +66,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the maps of a cluster that splits off `a:` and `a:b:`, and then spreads `a:`.
+    /// Returns the successive shard maps of a cluster that creates the namespaces `a:` and `a:b:`,
+    /// and then splits `a:` across two shards.
     fn history() -> Vec<ShardMap> {
         let mut maps = vec![ShardMap::even(1)];
         for (number, prefix) in [(2, Some("a:")), (4, Some("a:b:")), (6, None)] {
@@ -84,7 +87,7 @@ mod tests {
         let maps = history();
         let latest = maps[3].owners();
         for stored in maps.iter().flat_map(ShardMap::owners) {
-            // Each newer shard has the record with which it was created.
+            // Use the ownership record that each newer shard had when it was created.
             let newer = maps[usize::from(stored.shard.0)..].iter();
             let mut newer = newer.map(|map| map.owners().last().unwrap());
             let left = newer.try_fold(stored.clone(), subtract).unwrap();

@@ -16,7 +16,7 @@ use crate::error::Cause;
 use crate::format::{LENGTH_64_BITS, form, module};
 use crate::piece::ValuePiece;
 
-/// Parses JSON text into the only piece of a document.
+/// Parses JSON text into a `ValuePiece` that contains the whole document.
 ///
 /// # Errors
 /// The text is not JSON, or exceeds a limit.
@@ -27,7 +27,7 @@ pub fn parse(text: &[u8]) -> Result<ValuePiece, Cause> {
         .map_err(|error| Cause::Unsupported(format!("this document: {error}")))
 }
 
-/// Parses the CBOR of RedisJSON 8.8 into the only piece of a document.
+/// Parses the CBOR of RedisJSON 8.8 into a `ValuePiece` that contains the whole document.
 pub(crate) fn parse_cbor(bytes: &[u8]) -> Result<ValuePiece, Cause> {
     parse(&cbor::to_json(bytes)?)
 }

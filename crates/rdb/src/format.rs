@@ -14,7 +14,7 @@ pub enum Version {
 }
 
 impl Version {
-    /// The first number that belongs to Valkey.
+    /// The lowest RDB version number that belongs to Valkey.
     pub(crate) const VALKEY: u16 = 80;
 
     /// Interprets the version at the end of a DUMP payload, which does not name the dialect.

@@ -7,7 +7,8 @@ use crate::error::Cause;
 use crate::piece::ValuePiece;
 use crate::words;
 
-/// Translates the pieces of one value. The first command replaces whatever the key holds.
+/// Translates the pieces of one value into commands. The first command replaces whatever the key
+/// holds.
 #[derive(Debug)]
 pub struct CommandBuilder<'a> {
     key: &'a [u8],
@@ -16,13 +17,13 @@ pub struct CommandBuilder<'a> {
 }
 
 impl<'a> CommandBuilder<'a> {
-    /// Creates a translator that replaces `key`, which expires at `deadline_ms`.
+    /// Creates a builder whose commands replace the value of `key`, which expires at `deadline_ms`.
     #[must_use]
     pub fn new(key: &'a [u8], deadline_ms: Option<u64>) -> Self {
         Self { key, deadline_ms, has_begun: false }
     }
 
-    /// Creates a translator that appends to the existing value of `key`. An existing group,
+    /// Creates a builder whose commands append to the existing value of `key`. An existing group,
     /// consumer or pending entry is updated.
     #[must_use]
     pub fn onto(key: &'a [u8], deadline_ms: Option<u64>) -> Self {

@@ -15,8 +15,9 @@ use crate::context::stop::{CommandResult, EarlyExit};
 use crate::layout::space::damaged;
 use crate::store::Store;
 
-/// VKV.CHANGES starts no further revision once it has examined this many changes, or has kept
-/// `KEPT_BYTES_MAX` bytes. These limits fit the budget of a read on the event loop.
+/// VKV.CHANGES stops at the end of a revision once it has examined this many changes, or has
+/// collected `KEPT_BYTES_MAX` bytes of keys and values. These limits fit the budget of a read on
+/// the event loop.
 const LOOKED_AT_MAX: usize = 512;
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum number of changes that one VKV.HISTORY examines.
@@ -33,7 +34,7 @@ pub(super) fn changes(view: &View<'_>, request: &Changes) -> CommandResult {
     let (mut events, mut looked_at, mut kept_bytes) = (Vec::new(), 0, 0);
     let (mut next_revision, mut number) = (start, 0);
     while next_revision <= revision {
-        // The first revision of a cluster, also of a recovered one, has no changes.
+        // There may be no record: the first revision of a new or recovered cluster has no changes.
         let record = view.reader.get(layout::change(next_revision, number).as_slice())?;
         let change = record.as_deref().map(Change::decode).transpose()?;
         if let Some(change) = change.filter(|change| request.range.contains(change.key)) {

@@ -45,8 +45,8 @@ fn begin(writer: &mut Writer<'_>, revision: i64) -> Result<(), EarlyExit> {
     if !(1..=REVISION_MAX).contains(&revision) {
         return Err(Reply::err("the revision of an import must be between 1 and 2^62").into());
     }
-    // The revision must move forward, or one number could stand for two states. Revision 1 is
-    // exempt, because every key space is empty there.
+    // An import must raise the revision, or one revision number could stand for two states. A
+    // current revision of 1 is exempt, because no versioned keys exist at that revision.
     let is_behind = state.revision < revision || state.revision == 1;
     if !is_behind || (!state.is_importing && (state.keys, state.leases) != (0, 0)) {
         return Err(Refusal::NotEmpty.into());

@@ -102,7 +102,7 @@ pub(super) fn deadline(deadline_ms: i64, id: i64) -> KeyBuf {
     key_of(DEADLINES, &[&deadline_ms.to_be_bytes(), &id.to_be_bytes()])
 }
 
-/// The first `N` numbers after the space in the key of a record.
+/// Decodes the first `N` numbers that follow the one-byte record type in the engine key `key`.
 pub(super) fn numbers_of_key<const N: usize>(key: &[u8]) -> Result<[i64; N], EngineError> {
     numbers(key.get(1..).unwrap_or_default())
 }
@@ -170,7 +170,8 @@ pub(super) fn value_of(record: &[u8]) -> &[u8] {
     record.get(HEAD_BYTES..).unwrap_or_default()
 }
 
-/// `key` with its `07` record. A long value is shared with the engine.
+/// Builds the `KeyValue` of `key` from its `07` record. A long value is shared with the engine
+/// instead of copied.
 pub(super) fn key_value(key: &[u8], record: &FoundValue<'_>) -> Result<KeyValue, EngineError> {
     Ok(KeyHeader::of(record)?.key_value(key, record.to_bytes().slice(HEAD_BYTES..)))
 }
@@ -194,7 +195,8 @@ pub(super) struct Change<'a> {
     /// The bytes that the change adds to the size of the history.
     pub(super) bytes: u64,
     pub(super) key: &'a [u8],
-    /// The record of a put whose key the same revision deletes again; otherwise empty.
+    /// The `07` record that a put wrote, if the same revision then deleted the key. Otherwise
+    /// empty.
     pub(super) record: &'a [u8],
 }
 

@@ -34,9 +34,11 @@ use crate::store::Store;
 const ENDED_MAX: usize = 1024;
 /// Once a step of the lease clock has deleted this many bytes, it expires no further lease.
 const ENDED_BYTES_MAX: usize = LEASE_END_BYTES_MAX / 4;
-/// The bytes that a deleted key counts for, besides its name and its record.
+/// The overhead of each key, besides its name and its record, in the size limits for deleting the
+/// keys of a lease.
 const KEY_BYTES: usize = 512;
-/// The most work for matching the keys of a lease with the patterns of WITHIN.
+/// The work limit for matching the keys of a lease against the permitted key patterns that the
+/// command's WITHIN option lists.
 const MATCH_STEPS_MAX: usize = 1 << 23;
 /// The maximum number of keys of a lease whose permissions a renewal checks. A renewal must stay
 /// cheap however many keys there are.
@@ -83,8 +85,9 @@ pub(super) fn granted(seconds: i64) -> Result<i64, Refusal> {
     Ok(seconds.max(LEASE_SECONDS_MIN))
 }
 
-/// Sets a lease's deadline, replacing that of `old`. The lease gets one step more than its TTL,
-/// because the next step of the clock may cover time from before this call.
+/// Sets a lease's deadline, replacing the deadline of `old`. The lease lasts `LEASE_STEP_MS_MAX`
+/// longer than its TTL, because the next advance of the lease clock may include time from before
+/// this call.
 pub(super) fn start(
     store: &mut Store,
     state: &mut State,
@@ -169,7 +172,8 @@ pub(super) fn revoke(
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
-/// Visits the keys of a lease. With `within`, a key outside its ranges and patterns is denied.
+/// Visits the keys of a lease. If `within` is given, fails with a permission error at the first key
+/// that matches none of its ranges and patterns.
 fn visit_keys(
     reader: &dyn Reader,
     id: i64,
@@ -201,9 +205,9 @@ fn visit_keys(
     })
 }
 
-/// The keys of a lease and their size, ending with the key that takes the size beyond
-/// [`LEASE_END_BYTES_MAX`]. The disk engine holds all that an entry deletes in memory, and a whole
-/// lease may not fit.
+/// Returns the next keys to delete for the lease `id`, and their total size. The list ends with the
+/// key that takes the size beyond [`LEASE_END_BYTES_MAX`], because the disk engine holds all keys
+/// that one log entry deletes in memory, and a whole lease may not fit.
 fn first_keys(
     writer: &Writer<'_>,
     id: i64,
@@ -292,7 +296,8 @@ pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> CommandResult {
     Ok(Reply::Int(leases - writer.state.leases))
 }
 
-/// VKV.LEASE TTL and LIST. Older cluster formats list the leases by their ids.
+/// Executes VKV.LEASE TTL and LIST. LIST sorts the leases by deadline if `lists_by_end` is true,
+/// and by ID in older cluster formats.
 pub(super) fn read(view: &View<'_>, request: &Request, lists_by_end: bool) -> CommandResult {
     match request {
         Request::TimeToLive(request, within) => time_to_live(view, *request, within.as_ref()),

@@ -57,7 +57,8 @@ fn collect(
     let by_key = request.sort_target == SortTarget::Key;
     let order =
         if by_key && !is_in_key_order(request) { Order::Descending } else { Order::Ascending };
-    // Without an order and a filter, etcd sorts only the first keys.
+    // Without a sort order and a filter, etcd applies the limit before sorting, so only the first
+    // keys of the range are needed.
     let takes_first = by_key || (request.sort_order == SortOrder::None && !has_filter(request));
     let needs_values = !request.keys_only || request.sort_target == SortTarget::Value;
     let (mut kvs, mut count) = (Vec::new(), 0);
@@ -73,7 +74,8 @@ fn collect(
         } else {
             head.key_value(key, Bytes::new())
         };
-        // When sorting, later keys replace earlier ones and may be larger, so count the peak size.
+        // While sorting, later keys displace earlier keys and may be larger, so charge the peak
+        // size of the collected keys to the reply's memory limit.
         if kvs.len() < limit || !takes_first {
             held_bytes += size_of_key(&kv);
             (view.keep)(held_bytes.saturating_sub(counted_bytes))?;

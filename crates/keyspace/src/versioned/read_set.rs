@@ -16,7 +16,7 @@ use crate::context::counts::KeySpan;
 use crate::layout::space::KeyBuf;
 use crate::store::Store;
 
-/// The memory for a key of a range that is returned or deleted, besides its bytes.
+/// The memory overhead of each key that a range operation returns or deletes.
 const KEY_BYTES: usize = 512;
 /// The maximum number of keys in a range that are measured here. A dry run measures larger ranges.
 const KEYS_MAX: usize = 64;
@@ -41,7 +41,8 @@ pub(crate) fn needs(id: Id, args: Args<'_>, need: &mut dyn FnMut(KeyBuf)) {
     }
 }
 
-/// Returns the record that a watch on the lock holder's `key` reads.
+/// Returns the engine key of the current record of `key`, which a watch on a lock holder's key
+/// reads.
 pub(crate) fn lock_record(key: &[u8]) -> KeyBuf {
     layout::present(key)
 }
@@ -70,8 +71,8 @@ pub(crate) fn reads_unnamed_records(store: &Store, id: Id, args: Args<'_>) -> bo
     }
 }
 
-/// The most memory that the command takes besides its arguments. Commands for leases and imports
-/// name no ranges, so a lease or an import can end however full the memory is.
+/// Returns an upper bound on the memory that the command needs besides its arguments. Lease and
+/// import commands name no key ranges, so they can end a lease or an import even if memory is full.
 pub(crate) fn memory_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
     let footprint = AccessSet::of(id, args);
     let bound = |range: &KeyRange| bytes_in_memory(store, range).unwrap_or(u64::MAX);

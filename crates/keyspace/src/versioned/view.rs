@@ -81,10 +81,10 @@ type KeyBatch = BTreeMap<Vec<u8>, Bytes>;
 pub(super) struct View<'a> {
     pub(super) reader: &'a dyn Reader,
     pub(super) state: State,
-    /// The node's cache of range counts. `None` within an entry, whose state may never be
-    /// committed.
+    /// The node's cache of the number of keys in ranges. `None` while a log entry is executed,
+    /// because the entry's state may never be committed.
     pub(super) counts: Option<&'a CountCache>,
-    /// Counts bytes that are put into the reply, and ends a command that has too many.
+    /// Adds bytes to the size of the reply, and aborts the command if the reply exceeds its limit.
     pub(super) keep: &'a dyn Fn(usize) -> Result<(), EarlyExit>,
 }
 
@@ -105,7 +105,7 @@ impl View<'_> {
         Refusal::Compacted { revision: self.state.compacted.max(0) }
     }
 
-    /// Counts a key of the reply.
+    /// Adds the size of `kv` to the size of the reply. Fails if the reply exceeds its limit.
     pub(super) fn keep_key(&self, kv: &KeyValue) -> Result<(), EarlyExit> {
         (self.keep)(size_of_key(kv))
     }
@@ -153,9 +153,9 @@ impl View<'_> {
         found.map_or(Ok(()), |record| visitor(&range.key, &record).map(drop))
     }
 
-    /// As [`View::walk`]. An old revision is read in windows that end where either the current
-    /// records or the history have yielded enough keys, so a page costs no more than the keys that
-    /// it passes.
+    /// Like [`View::walk`], for a `KeySpan`. An old revision is read in batches (windows) that end
+    /// once either the current records or the history have yielded enough keys. The cost of one
+    /// page of a paginated read thus depends only on the keys in that page's part of the range.
     pub(super) fn walk_span(
         &self,
         mut span: KeySpan,
@@ -235,7 +235,8 @@ impl View<'_> {
                 }
                 if changed > revision {
                     let kept = replaced.entry(layout::key_of_past(of_key));
-                    // The lowest revision counts, which comes last when walking backwards.
+                    // Keep the key's history record with the lowest revision. That record comes
+                    // first when walking forwards, and last when walking backwards.
                     if order == Order::Ascending {
                         kept.or_insert_with(|| record.to_bytes());
                     } else {

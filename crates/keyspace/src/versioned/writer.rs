@@ -20,7 +20,8 @@ use crate::layout::versioned_state::State;
 use crate::store::Store;
 use crate::store::changes::KeyChange;
 
-/// The bytes that a change adds to the history's size, on top of its records and twice its key.
+/// The fixed overhead of a change in the history's size. A change also counts with its records, and
+/// with its key twice.
 const CHANGE_BYTES: usize = 96;
 
 /// A change whose record is written when its revision ends.
@@ -79,7 +80,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Reads the state with the changes so far.
+    /// Calls `look` with a read-only view that includes this command's changes so far.
     pub(super) fn look<T>(&self, look: impl FnOnce(&View<'_>) -> T) -> T {
         let keep = |bytes: usize| {
             self.reply_bytes.update(|kept| kept.saturating_add(bytes));
@@ -156,8 +157,8 @@ impl<'a> Writer<'a> {
         let KeyToDelete { key, head, record_bytes: mut replaced_bytes } = doomed;
         let (revision, present) = (self.begin_change(), layout::present(&key));
         if head.mod_revision == revision {
-            // This revision also put the key. Keep that value with the put, or its event would lose
-            // it.
+            // The same revision has also put this key. Save the record for the put's entry in the
+            // history, or the put's watch event would have no value.
             let record = self.get(&key)?.map(FoundValue::into_bytes).unwrap_or_default();
             self.deleted_puts.insert(key.clone(), record);
             replaced_bytes = 0;

@@ -8,7 +8,8 @@ use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, Prefetch};
 use quorate_keyspace::{Access, EntryContext, Keyspace, leaves_keys_known};
 
-/// A cache that fits the plain-record marks of a few hundred keys, but hardly any record.
+/// A cache that holds hardly any records, but can remember for a few hundred keys that their
+/// records can be replaced without being read (`Engine::mark_plain`).
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
 const KEYS: u64 = 100;
 

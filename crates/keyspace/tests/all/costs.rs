@@ -15,18 +15,19 @@ use quorate_api::command::{self, Flags};
 use self::counting::Cost;
 use self::data::Fixture;
 
-/// How many elements the collections have. Both sorted sets have fences.
+/// The number of elements in each collection. At both sizes, sorted sets are large enough to have
+/// fences: records that store the number of members in a range, to speed up rank lookups.
 const FEW: u64 = 2_500;
 const MANY: u64 = 10 * FEW;
 /// The number of additional records that random variation may cost.
 const CHANCE_RECORDS: u64 = 400;
-/// The number of additional records that a rank's position among the fences of a sorted set may
-/// cost. Visiting the members of one stretch would cost up to 2,048.
+/// The number of additional records that a rank lookup may read in the larger sorted set. A scan of
+/// the members between two fence records would cost up to 2,048 records.
 const RANK_RECORDS: u64 = 64;
 /// The maximum size of a record in the test data.
 const RECORD_BYTES: u64 = 64;
 
-/// A line of `cases.txt`, with one choice made for each word.
+/// One variant of a line of `cases.txt`, in which each `a/b` word is replaced by one alternative.
 struct Case {
     growth: String,
     setup: String,
@@ -50,7 +51,7 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-/// True when the cost grows from `few` to `many` as the case says.
+/// True if the cost grows from `few` to `many` within the bounds of the case's `growth` class.
 fn fits(growth: &str, few: Cost, many: Cost) -> bool {
     let at_most = |more: u64| {
         many.records <= few.records + more && many.bytes <= few.bytes + more * RECORD_BYTES

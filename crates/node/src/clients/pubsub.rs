@@ -49,7 +49,7 @@ pub(crate) use self::hub::Hub;
 /// The first cluster format in which all members number their messages.
 pub(crate) const FEED_FORMAT: u64 = 7;
 /// How long a subscriber stays connected to a node that has not joined its cluster. If the node
-/// joins sooner, its first contact with each member reveals any gap.
+/// joins sooner, its first contact with each member reveals whether it has missed any messages.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(2);
 /// Published messages for a member wait in the backlog while more than this many bytes are queued
 /// on the link to that member, because log replication uses the same link.
@@ -112,7 +112,9 @@ impl Hub {
             Frame::FeedRun { from, to, .. } | Frame::FeedControl { from, to, .. }
                 if to != replica.node() =>
             {
-                // A frame takes at most one detour. The two ends repair a loss.
+                // Relay the frame only if it came directly from its sender, so that it is relayed
+                // at most once. If the frame is lost, its sender and its receiver recover by
+                // resending.
                 let _is_sent = from == hop && try_send(replica, to, &frame);
             }
             Frame::FeedRun { from, feed, first, run, .. } => {
@@ -140,7 +142,7 @@ impl Hub {
         }
     }
 
-    /// Records whether a member is too old for numbered messages.
+    /// Records whether any member runs a version that does not number its pub/sub messages.
     pub(crate) fn set_has_old_members(&self, has_old_members: bool) {
         self.0.borrow_mut().feed.has_old_members = has_old_members;
     }

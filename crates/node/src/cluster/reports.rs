@@ -49,8 +49,8 @@ pub struct ShardStatusRow {
     pub confirmed: u64,
     /// The progress of the shard's archive, if archiving is enabled.
     pub archive: ArchiveProgress,
-    /// The estimated size of the keys that eviction must keep, or 0 before the first sample. Valid
-    /// only if the shard can evict keys of the cache list.
+    /// The estimated size of the keys that must not be evicted, or 0 before the first sample. Valid
+    /// only if the shard has evictable keys under the prefixes that are configured as caches.
     pub kept_bytes: u64,
 }
 

@@ -95,7 +95,8 @@ fn describe_members(
         let known = progress.iter().find(|progress| progress.node == node);
         let matched = known.map_or(if own { last.0 } else { 0 }, |known| known.matched.0);
         let (addr, peer_addr) = membership.addresses.addrs(local, replica, node, member);
-        // The old voter receives no confirmation entry, but a removal notice after that entry.
+        // A replaced voter never receives the entry that confirms its removal. It receives a
+        // removal notice after that entry instead, so treat the notice as the confirmation.
         let replaced = membership.departure.replaced_by(node).filter(|_| !local.identity.removed);
         MemberStatus {
             node: node.0,

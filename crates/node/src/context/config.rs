@@ -91,7 +91,8 @@ pub struct Config {
     /// Whether this node reports itself to Redis clients as a primary without replicas, even as a
     /// follower. Use the same value on every member.
     pub always_primary: bool,
-    /// Whether the value stored in the cluster applies if `always_primary` is false.
+    /// Whether the node falls back to the cluster's stored `always_primary` setting if its own
+    /// `always_primary` is false.
     pub inherits_always_primary: bool,
     /// The value of `always_primary` to store in a cluster that has none yet.
     pub initial_always_primary: bool,
@@ -180,7 +181,8 @@ pub struct Config {
     #[doc(hidden)]
     pub counted: Option<Arc<quorate_replica::ByteShare>>,
     /// A hook that starts this node's shard members instead of [`Node::start_async`](crate::Node).
-    /// The type belongs to the highest layer, but this crate never calls the hook.
+    /// The hook's type is defined in this crate's highest layer, but this crate never calls the
+    /// hook.
     #[doc(hidden)]
     pub shard_starter: Option<Arc<dyn crate::shards::ShardStarter>>,
     /// The observers of traffic, which all members and front-ends of this node share.
@@ -224,9 +226,11 @@ pub fn factory_of(kind: EngineKind) -> Arc<dyn EngineFactory> {
     }
 }
 
-/// With fewer cores, front threads would only take CPU time away from the shards.
+/// With fewer cores than this, no threads for busy Redis connections (front threads) are started by
+/// default, because they would only take CPU time away from the shards.
 const AUTO_FRONT_CORES_MIN: usize = 4;
-/// Each front thread sends its own batches to the shards, so more threads mean smaller batches.
+/// The default number of front threads is at most this. Each front thread sends its own batches to
+/// the shards, so more threads mean smaller batches.
 const AUTO_FRONT_THREADS_MAX: usize = 8;
 
 impl Config {

@@ -9,7 +9,8 @@ use quorate_replica::Replica;
 use crate::context::config::{Config, JoinMode};
 use crate::context::rejection::is_permanent_refusal;
 
-/// Replaces the rejection of a peer that is itself waiting to join.
+/// The status text that is shown instead of a peer's rejection, if that peer is in no cluster
+/// either.
 const NO_CLUSTER_YET: &str = "that node is in no cluster either. To create a new cluster, start \
     all of its nodes with the setting bootstrap-expect, as in \
     `quorate serve --bootstrap-expect 3`, or start exactly one node with the setting bootstrap";

@@ -70,7 +70,8 @@ impl LocalNode {
             in_doubt: replica.group().is_some_and(Group::is_in_doubt),
             learner: self.config.learner,
             replaces: NodeId(0),
-            // Otherwise, the other nodes would pledge to a plan that may never start.
+            // Without a bootstrap permit, advertise that this node is not bootstrapping. Otherwise,
+            // the other nodes would irrevocably agree to form a cluster that may never start.
             expect: if self.lacks_permit { 0 } else { self.expected() },
             pledge: self.identity.pledge,
             formats: self.config.formats,

@@ -20,13 +20,16 @@ pub(crate) enum PeerRejection {
     /// The peer was removed from the cluster. The peer may never have received its removal entry,
     /// because Raft stops replicating to removed members.
     Removed,
-    /// The joining peer has the name of a former member. The text is part of the rejection.
+    /// The joining peer has the name of a former member. The rejection message contains this
+    /// variant's text.
     NameRetired,
-    /// The joining peer has the name of a current member. The text starts the rejection.
+    /// The joining peer has the name of a current member. The rejection message starts with this
+    /// variant's text.
     NameTaken,
     /// The peer expects a member at this address, but this node is in no cluster.
     NotAMember,
-    /// The peer expects a different member at this address. The text starts the rejection.
+    /// The peer expects a different member at this address. The rejection message starts with this
+    /// variant's text.
     AnotherMember,
     /// This node is shutting down.
     ShuttingDown,

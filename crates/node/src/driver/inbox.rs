@@ -102,7 +102,8 @@ impl Driver {
             }
             Frame::Report { .. } | Frame::Zone { .. } => self.hear_as_leader(from, frame),
             Frame::Table { table } => self.health.reports.on_table(&self.replica, from, table),
-            // A split's learner ignores removal from the parent: it leaves when the split ends.
+            // A learner that was added for a shard split ignores its removal from the parent group,
+            // because it leaves that group anyway when the split ends.
             Frame::Removed if self.replica.is_forking() => {}
             Frame::Removed => self.registration.on_removal_notice(&mut self.local, from),
             Frame::LeaderChosen => self.membership.manual_transfer.record(self.replica.now()),
@@ -133,7 +134,8 @@ impl Driver {
         }
     }
 
-    /// Tells pub/sub whether all members can number their messages. Returns true if one cannot.
+    /// Tells the pub/sub hub whether any member is too old to number its published messages.
+    /// Returns true if there is such a member.
     pub(super) fn check_feed_format(&self) -> bool {
         let is_lacking = self.membership.formats.any_lacks(&self.local, &self.replica, FEED_FORMAT);
         self.channels.set_has_old_members(is_lacking);

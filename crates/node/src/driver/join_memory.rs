@@ -126,9 +126,9 @@ fn is_at_least(limit: u64, required: u64) -> bool {
     limit >= required - required / TOLERANCE_DIVISOR
 }
 
-/// Applies the rule for joining nodes to a member that adopts a cluster-wide update by gossip: its
-/// `limit` must not be below the limits of all members that have processed the update. Those
-/// members may have overridden the value since, and the data may have outgrown it.
+/// Checks that this member may adopt the gossiped cluster-wide memory `limit`. As for a joining
+/// node, `limit` must not be below the lowest limit of the other members that have processed the
+/// update. Those members may have overridden the value since, and the data may have outgrown it.
 pub(crate) fn check_adoption(driver: &Driver, limit: u64) -> Result<(), String> {
     let Driver { replica, health, .. } = driver;
     let uses_disk_engine = replica.own_memory_limit() == u64::MAX;

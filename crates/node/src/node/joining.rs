@@ -172,7 +172,8 @@ fn record_join_failure(driver: &mut Driver, (addr, error): (&str, &DialError), i
     if !is_in_no_cluster || local.is_shard() {
         return local.join_status.record_failure(replica, (addr, error), is_expected);
     }
-    // All nodes usually have the same list of peers, so a node also asks itself.
+    // Ignore this node's own rejection. All nodes usually have the same list of peers, so a node
+    // also sends a join request to itself.
     if addr != local.info(replica).peer_addr {
         local.join_status.record_missing_cluster(replica, addr);
     }
@@ -189,7 +190,8 @@ pub(crate) async fn seek(node: Node) {
     if seeds.is_empty() && !node.with(|driver| driver.local.is_shard()) {
         return check_in_without_seeds(&node, &env).await;
     }
-    // A probe that fails for this reason would hide another cluster.
+    // Wait until the node has loaded its passwords. A probe that failed for lack of a password
+    // would hide another cluster.
     while node.with(|driver| driver.local.config.secret.is_loading()) {
         env.clock.sleep(LOADING_PAUSE).await;
     }

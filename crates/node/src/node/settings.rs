@@ -59,7 +59,8 @@ impl Node {
         LiveSettings { max_memory_bytes, ..live_settings(&driver.local.config) }
     }
 
-    /// Changes this node's live settings. The node's shards adopt the result from its next report.
+    /// Changes this node's live settings. The node's shard members adopt the new values from the
+    /// next `RootReport`.
     #[doc(hidden)]
     pub fn change_settings(&self, change: impl FnOnce(&mut LiveSettings)) {
         let old = self.live_settings();

@@ -359,7 +359,8 @@ impl Node {
             health.gossip.update_replica(replica);
         }
         replica.set_has_versioned(root.has_versioned);
-        // A quota that was raised long ago must not evict keys during the replay.
+        // Ignore quotas while the root group replays its log. An old, lower quota that has since
+        // been raised must not cause evictions.
         if let Some(layout) = root.layout.as_ref().filter(|_| !root.is_replaying) {
             replica.set_quotas(&layout.quotas);
         }

@@ -42,7 +42,8 @@ impl Tracker for TrackingHandle {
     fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error> {
         let Driver { tracking, local, .. } = &mut *self.driver.borrow_mut();
         let bytes = prefix_bytes(prefixes);
-        // Only the root group's refusal reaches the client, so a shard accepts every prefix.
+        // Only the root group checks the memory limit, because a shard's error would not reach the
+        // client.
         if !local.is_shard() {
             self.prefixes.account().check_lasting(bytes)?;
         }

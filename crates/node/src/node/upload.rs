@@ -127,8 +127,9 @@ impl Attempt {
         let is_verified = verified_end == Some(reported_end) && base <= reported_end;
         let found = if is_verified { reported_end } else { self.find_end().await? };
         let next = self.step(|archive, replica| {
-            // A snapshot that arrived during the listing may postdate another member's first
-            // upload. Once the archive has started, `can_upload` decides whether to skip entries.
+            // If this member installed a snapshot during the listing, another member may have begun
+            // the archive with entries that precede the snapshot, so do not skip them yet. Once the
+            // archive has started, `can_upload` decides whether to skip entries.
             let may_have_started = reported_end == 0 && log_base(replica) > base;
             let is_outdated = archive.archived() > reported_end || may_have_started;
             if is_outdated || !archive.can_upload(replica) {

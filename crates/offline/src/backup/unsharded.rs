@@ -29,7 +29,8 @@ pub struct Omissions {
     pub quotas: Vec<(String, u64)>,
     /// The arguments of FT.CREATE for each index whose name a shard with a lower number also uses.
     pub duplicate_indexes: Vec<Vec<Vec<u8>>>,
-    /// True if an import was unfinished. Each shard records its own progress.
+    /// True if the backup contains an unfinished import. Its progress is lost in the merge, because
+    /// each shard records its own progress.
     pub has_import: bool,
 }
 
@@ -98,7 +99,8 @@ impl Merger<'_> {
         self.merge.as_mut().expect(ROOT_FIRST)
     }
 
-    /// Makes the system records of `root` those of the new cluster, in the new node's engine.
+    /// Converts the root group's state `root` into the new cluster's initial state, and copies that
+    /// state into the new node's engine. Returns the merger that adds the shards' data.
     fn begin(&mut self, mut root: StateMachine) -> Result<SnapshotMerger, Stream> {
         if let Some(layout) = root.catalog().layout() {
             for (namespace, bytes) in &layout.quotas {

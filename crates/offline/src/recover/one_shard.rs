@@ -43,7 +43,8 @@ fn read(
     Ok([root, found])
 }
 
-/// Returns the record of `shard` in the root's map, if `found` may become the shard's only member.
+/// Checks that this node's replica `found` may become the only member of `shard`. Returns the
+/// shard's ownership record from the root group's shard map.
 fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Ownership, RecoverError> {
     let (of_root, own) = (root.machine.catalog(), found.machine.catalog());
     let layout = of_root.layout().cloned().unwrap_or_default();

@@ -124,7 +124,8 @@ impl<'a> ShardReader<'a> {
         Ok(None)
     }
 
-    /// Returns the keys of `shard` that no newer shard has, including those of an abandoned split.
+    /// Returns the keys that `shard` owns and that no shard with a higher number owns. They include
+    /// the keys that `shard` takes back from an abandoned split.
     fn ownership_of(&mut self, shard: &StoredState) -> Result<Ownership, RecoverError> {
         let record = shard.machine.catalog().ownership().expect("`read` accepts only shards");
         let own = self.abandon_split(shard)?.map_or_else(|| record.clone(), |it| it.revert(record));

@@ -205,7 +205,8 @@ impl<R: BufRead> Reader<R> {
                     input,
                 )?)));
             }
-            // The file has only some of that slot's keys, and does not identify them.
+            // In Valkey, this opcode marks a slot that is being imported. The file has only some of
+            // that slot's keys, and does not identify them.
             opcode::KEY_META if !is_redis => {
                 let what = "a slot that is being migrated; save the file again after the \
                             migration has finished";

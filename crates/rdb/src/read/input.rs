@@ -149,8 +149,8 @@ impl<R: BufRead> Input<R> {
         }
     }
 
-    /// Reads a string of at most `bytes_max` bytes. A longer string is recorded as a flaw, and
-    /// unless it is compressed, a prefix is returned for the error message.
+    /// Reads a string of at most `bytes_max` bytes. A longer string is recorded as an error of the
+    /// current value. Unless that string is compressed, a prefix is returned for the error message.
     fn string(&mut self, what: &'static str, bytes_max: usize) -> Result<Vec<u8>, Cause> {
         if self.flaw.is_some() {
             return self.skip_string().map(|()| Vec::new());

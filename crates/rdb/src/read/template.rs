@@ -40,7 +40,8 @@ impl Templates {
     }
 }
 
-/// Reads the definition of a template. Any flaw ends the file, because many keys may depend on it.
+/// Reads the definition of a template. Any error in the definition is fatal for the whole file,
+/// because many keys may depend on the template.
 pub(super) fn define(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
     let id = input.number()?;
     let (names, bytes) = plain_names(input)?;
@@ -99,8 +100,8 @@ pub(super) struct CompactHash {
 }
 
 impl CompactHash {
-    /// Reads what comes before the values. Returns `None` if the whole value was read, and has a
-    /// flaw.
+    /// Reads the part of the hash that precedes its values. Returns `None` if the hash is invalid,
+    /// in which case it has been read to its end and the error is recorded in `input`.
     pub(super) fn begin(form: u8, input: &mut Input<impl BufRead>) -> Result<Option<Self>, Cause> {
         let hash = match form {
             form::HASH_TEMPLATE_LISTPACK => {

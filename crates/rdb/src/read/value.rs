@@ -50,7 +50,8 @@ impl ValueReader {
         Err(value.pass_over(input))
     }
 
-    /// Reads the start of a value. Records a flaw and returns `None` if Quorate can't store it.
+    /// Reads the start of a value. If Quorate can't store the value, records a recoverable error in
+    /// `input` and returns `None`.
     fn head(form: u8, input: &mut Input<impl BufRead>) -> Result<Option<(Kind, Self)>, Cause> {
         let foreign = match form {
             form::STRING => return Ok(Some((Kind::String, Self::String))),
@@ -112,7 +113,8 @@ impl ValueReader {
         piece
     }
 
-    /// Reads to the end of a value that has a flaw, and returns the error for it.
+    /// Skips the rest of a value for which a recoverable error was recorded, and returns that
+    /// error.
     fn pass_over(&mut self, input: &mut Input<impl BufRead>) -> Error {
         let offset = input.offset;
         loop {
@@ -139,7 +141,8 @@ fn skip_module(id: u64, input: &mut Input<impl BufRead>) -> Result<String, Cause
     })
 }
 
-/// Returns `None` and notes a flaw if the string is not a document that Quorate can store.
+/// Reads a JSON document. If Quorate can't store the document, records a recoverable error in
+/// `input` and returns `None`.
 fn read_document(
     input: &mut Input<impl BufRead>,
     parse: DocumentParser,

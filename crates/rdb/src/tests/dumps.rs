@@ -169,7 +169,7 @@ fn a_large_dump_is_read_in_bounded_pieces_that_round_trip() {
         let in_words = |pieces: &[ValuePiece]| {
             let mut all = Vec::new();
             crate::words::of(pieces, &mut |word| all.push(word.to_vec()));
-            // A consumer is named again in each piece.
+            // Drop the consumer arguments (tag 2), because each piece repeats its consumer.
             all.retain(|word| word.first() != Some(&2));
             all
         };

@@ -66,7 +66,8 @@ fn check(file: &[u8]) -> (u64, bool) {
                     assert!(piece.elements() <= PieceSize::ELEMENTS_MAX + 1);
                     rebuild.command(piece).unwrap();
                 }
-                // The first dump may leave out when a consumer was active.
+                // Compare only from the second dump on, because the first dump may omit a
+                // consumer's last active time.
                 let payload = dumped_again(&dump(&value));
                 assert!(dumped_again(&payload) == payload, "{value:?}");
                 values += 1;

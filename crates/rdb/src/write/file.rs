@@ -15,7 +15,7 @@ pub struct Writer {
     /// The checksum of all bytes that the caller has taken.
     crc: u64,
     db: Option<u64>,
-    /// The value that is being written, and the outline of its pieces so far.
+    /// The encoder of the value that is being written, and a summary of its pieces written so far.
     value: Option<(Encoder, ValueSummary)>,
 }
 
@@ -44,7 +44,7 @@ impl Writer {
         put_string(&mut self.buffer, code);
     }
 
-    /// Begins a key. The same pieces that `value_summary` has counted must follow.
+    /// Begins a key. The caller must then add exactly the pieces that `value_summary` has counted.
     ///
     /// # Errors
     /// The target's RDB format cannot represent the value.

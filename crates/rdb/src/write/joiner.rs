@@ -21,8 +21,8 @@ pub struct FileMerger {
 }
 
 impl FileMerger {
-    /// Creates a joiner from the first part of each file. The output uses the highest of their
-    /// versions, which supports all encodings of the lower ones.
+    /// Creates a merger from the first bytes of each file. The output uses the highest of the
+    /// files' RDB versions, which supports all encodings of the lower versions.
     #[must_use]
     pub fn new(firsts: &[impl AsRef<[u8]>]) -> Self {
         let header = firsts.iter().filter_map(|first| first.as_ref().get(..HEADER_BYTES)).max();
@@ -51,7 +51,8 @@ impl FileMerger {
         [&[opcode::END][..], &crc::update(self.crc, &[opcode::END]).to_le_bytes()].concat()
     }
 
-    /// Returns the remaining bytes if the current file was aborted. They may contain the reason.
+    /// Returns the bytes that are still held back, after the current file was aborted. These bytes
+    /// may contain the reason for the abort.
     #[must_use]
     pub fn break_off(self) -> Vec<u8> {
         self.held

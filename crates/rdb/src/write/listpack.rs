@@ -47,7 +47,7 @@ impl Listpack {
 
     pub(crate) fn finish(self) -> Vec<u8> {
         let total = u32::try_from(self.elements.len() + 7).unwrap_or(u32::MAX);
-        // The highest number means "this many or more".
+        // In the header, a count of `u16::MAX` means that many elements or more.
         let count = u16::try_from(self.count).unwrap_or(u16::MAX);
         [&total.to_le_bytes()[..], &count.to_le_bytes(), &self.elements, &[PACK_END]].concat()
     }

@@ -74,7 +74,7 @@ pub enum GroupPart {
     Pending(Vec<PendingEntry>),
     /// The number of consumers in the group.
     Consumers(u64),
-    /// A consumer without its pending entries, and their number.
+    /// A consumer without its pending entries, and the number of those entries.
     Consumer(Consumer, u64),
     /// The IDs of the current consumer's next pending entries.
     Owned(Vec<Id>),

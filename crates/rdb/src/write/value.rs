@@ -28,7 +28,7 @@ pub struct ValueSummary {
 }
 
 impl ValueSummary {
-    /// Returns the outline of a value with `elements` elements that is not a stream and has no
+    /// Returns the summary of a value with `elements` elements that is not a stream and has no
     /// field with a TTL.
     #[must_use]
     pub fn plain(kind: Kind, elements: u64) -> Self {

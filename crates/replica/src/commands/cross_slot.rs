@@ -88,8 +88,8 @@ impl CrossSlotStats {
         self.sample(kind_of_script(name))
     }
 
-    /// Makes sampling replace the checks of every run of the script or function `name` sooner,
-    /// because one run has already crossed slots.
+    /// Records that a run of the script or function `name` has crossed slots. The script then
+    /// switches sooner from a check on every run to sampled checks.
     pub(crate) fn on_script_crossed(&self, name: &[u8]) {
         let kind = kind_of_script(name);
         if let Some(seen) = self.0.seen.get(kind).filter(|_| self.seen(kind) < ALL_JUDGED) {

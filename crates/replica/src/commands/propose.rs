@@ -252,8 +252,8 @@ impl Proposer<'_> {
         }
         let Some(group) = &mut self.on.group else { return Ok(false) };
         let accepted = group.accepts(self.writes.next_bytes());
-        // The log may just have found its disk short of space, which a speculative execution would
-        // report as `OOM`. Apply the new state to the writes first.
+        // `accepts` may just have detected a full disk, which a speculative execution would report
+        // as `OOM`. Update the service state first, so that it decides what happens to the writes.
         let state = self.on.leader_state();
         if self.on.set_service(state) {
             return Ok(true);
@@ -276,7 +276,8 @@ impl Proposer<'_> {
         }
     }
 
-    /// Returns the offset to replicate, if the wall clock has been stepped.
+    /// If the wall clock has jumped, returns the new offset between the log's time and the wall
+    /// clock, which the leader must replicate.
     fn clock_step(&mut self) -> Option<ClockOffset> {
         let ReplicaContext { timestamp, env, .. } = &mut *self.on;
         let offset = timestamp.step(&*env.clock)?;
@@ -432,8 +433,8 @@ impl Proposer<'_> {
         known: Option<EntryGrowthBounds>,
         has_clients: bool,
     ) -> Result<bool, FatalError> {
-        // Mark the entry's cost now, because the cost of retrying blocked commands depends on the
-        // state, and the speculative execution can't add this mark later.
+        // Mark the entry's apply duration class now. The cost of retrying blocked commands depends
+        // on the state, and the speculative execution can't set that class later.
         let mut entry = taken.encode(if has_clients {
             ApplyDurationClass::ByState
         } else {

@@ -219,7 +219,8 @@ impl ReadQueues {
         }
     }
 
-    /// Relays the reads that wait for entries which this follower's full disk can't store.
+    /// Forwards to the leader the reads that wait for entries which this follower can't store,
+    /// because its disk is full.
     pub(crate) fn relay_unreachable(&mut self, on: &mut ReplicaContext) {
         let applied = on.applied();
         let last = match &on.group {

@@ -37,7 +37,8 @@ pub(crate) struct ScriptRuntime {
     pub(crate) lua: Option<Interpreter>,
     pub(crate) shared: SharedScriptState,
     pub(crate) habits: WritePredictor,
-    /// The number of the latest trial, which identifies its result from a worker thread.
+    /// The number of the latest speculative execution, which identifies its result from a worker
+    /// thread.
     pub(crate) next_number: u64,
     /// The number of the leader's speculative executions that were moved to a worker thread.
     pub(crate) on_lane: u64,

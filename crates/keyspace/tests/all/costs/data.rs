@@ -8,7 +8,7 @@ use quorate_keyspace::{CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget};
 
 use crate::costs::counting::{Cost, CountingEngine};
 
-/// The newest cluster format: older ones must write as they always did.
+/// Only the newest cluster format is measured, because the writes of older formats must not change.
 const FORMAT: u8 = 7;
 
 pub(crate) struct Fixture {
@@ -68,7 +68,8 @@ impl Fixture {
             format!("GEOADD g 50 50 far {}", all(spot)),
             format!("MSET {}", all(|nth| format!("key:{nth} 1"))),
         ];
-        // A long member gives each element a record of its own, whose lookups are counted.
+        // The long member makes each set store one record per member, so that member lookups are
+        // counted.
         lines.extend((0..size / 100).map(|nth| format!("SADD tiny:{nth} {nth} {nth:01100}")));
         lines.push("VKV.LEASE GRANT 99 ID 1".to_owned());
         lines.extend((0..size).map(|nth| format!("VKV.PUT v{nth:05} v LEASE 1")));

@@ -60,7 +60,8 @@ fn changes_in_databases(keyspace: &mut Keyspace) -> Vec<Change> {
 #[test]
 fn replaying_the_change_feed_of_random_commands_reproduces_the_keyspace() {
     let (seed, mut keyspace) = (seed(), listened_to());
-    // `None` for a key that must be read again.
+    // The keyspace as reconstructed from the change stream. `None` marks a key whose value must be
+    // read again.
     let mut copy = BTreeMap::<DbKey, Option<[Reply; 2]>>::new();
     for index in 1..=600 {
         apply(&mut keyspace, seed, index);
@@ -82,7 +83,8 @@ fn replaying_the_change_feed_of_random_commands_reproduces_the_keyspace() {
                 Change::Snapshot | Change::Gap { .. } => panic!("entry {index}: {change:?}"),
             }
         }
-        // Reads hide what has expired before it is removed.
+        // Do not compare while an expired key awaits removal: reads already hide that key, but the
+        // change stream has not reported it yet.
         if keyspace.next_expiry_ms().unwrap().is_some_and(|time| time <= keyspace.timestamp_ms())
             || !index.is_multiple_of(5)
         {

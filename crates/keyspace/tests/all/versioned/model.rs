@@ -177,7 +177,7 @@ impl Model {
         })
     }
 
-    /// Executes `txn` on a copy, and keeps that unless anything is refused.
+    /// Executes `txn` on a copy of the model, and adopts the copy unless an operation is rejected.
     pub(crate) fn txn(&mut self, txn: &Txn) -> Result<TxnResponse, Refusal> {
         let (mut copy, mut bad_read) = (self.clone(), Ok(()));
         let response = copy.execute(self, txn, &mut bad_read)?;

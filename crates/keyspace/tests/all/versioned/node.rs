@@ -117,7 +117,8 @@ impl Node {
         }
     }
 
-    /// The same state in memory, through a snapshot.
+    /// Returns a copy of this node on the memory engine, made by exporting and restoring a
+    /// snapshot.
     pub(crate) fn restored(&self) -> Self {
         let mut restore = Restore::new(Box::new(MemoryEngine::new()));
         export(&*self.keyspace.view(), &mut |piece| {
@@ -128,7 +129,7 @@ impl Node {
         Self { keyspace: restore.finish().unwrap(), _dir: None }
     }
 
-    /// How many records the spaces from `from` to before `to` have.
+    /// Counts the engine records whose first key byte is in `from..to`.
     pub(crate) fn records(&self, from: u8, to: u8) -> u64 {
         self.keyspace.engine().count(&[from], &[to], &mut || Ok(())).unwrap()
     }

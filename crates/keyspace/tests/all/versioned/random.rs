@@ -128,7 +128,9 @@ impl Fixture {
 
 /// Methods that execute the steps of the test.
 impl Fixture {
-    /// The response of both nodes. A write that names its records may not wait for the disk.
+    /// Executes `request` on both nodes, and returns their identical response. Asserts that a
+    /// request waits for the disk only if it is a write that needed a dry run to prefetch its
+    /// records.
     fn run<R: Request>(&mut self, request: &R) -> Result<R::Response, Refusal> {
         let call = request.call();
         let [in_memory, on_disk] = self.nodes.each_mut().map(|node| {
@@ -264,7 +266,8 @@ fn random_etcd_requests_match_a_model_and_cleanup_leaves_no_stale_records() {
     let nodes = [Node::in_memory(), Node::on_disk()];
     let mut world = Fixture { seed, model: Model::new(), nodes, clock_ms: 0, dry_runs: [0; 2] };
     (0..STEPS).for_each(|_| world.step());
-    // A visit that ends among deleted records may look a little further than its dry run has.
+    // A scan that ends among deleted records may read slightly further than its dry run did, so a
+    // few writes still wait for the disk.
     let [dry_runs, waited] = world.dry_runs;
     println!("{waited} of {dry_runs} writes with a dry run have waited");
     assert!(waited < dry_runs / 10);

@@ -28,8 +28,8 @@ impl<D: AsRef<Replica>> Channels for NodePubSub<D> {
     fn send(&self, message: Message) -> PubSubReply {
         let driver = self.driver.borrow();
         let replica: &Replica = driver.as_ref();
-        // Only a node without a cluster refuses. On any other node, even a removed one, the message
-        // may belong to a transaction that has already taken effect.
+        // Reject the message only if this node is in no cluster. On any other node, even a removed
+        // one, the message may belong to a transaction that has already taken effect.
         if replica.members().is_empty() {
             return PubSubReply::Now(Err(replica.no_leader()));
         }

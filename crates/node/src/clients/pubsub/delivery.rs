@@ -86,7 +86,8 @@ struct Publication {
 /// Sends the number of receivers to the client that is waiting for the reply to `PUBLISH`.
 pub(super) type Publisher = oneshot::Sender<Result<usize, Error>>;
 
-/// Returns a reply to `PUBLISH` that waits for the returned sender.
+/// Creates a deferred reply to `PUBLISH`, and the sender that completes the reply with the number
+/// of receivers.
 pub(super) fn later_reply() -> (Publisher, PubSubReply) {
     let (publisher, count): (Publisher, _) = oneshot::channel();
     let stopped = |_| Error::unknown("the node stopped while delivering the message");
@@ -354,8 +355,8 @@ impl Hub {
         reply
     }
 
-    /// Queues `messages` for this node's subscribers only. If the queue is full, disconnects the
-    /// subscribers for `traffic` instead.
+    /// Queues `messages` for this node's subscribers only. If the queue is full, instead
+    /// disconnects the subscribers that expect messages of the kind `traffic`.
     pub(super) fn enqueue(
         &self,
         messages: impl IntoIterator<Item = Message>,

@@ -27,7 +27,8 @@ const POOL_DIVISOR: usize = 4;
 /// Messages are relayed only to a member that has asked for them within this time. Otherwise every
 /// message for a dead member would be sent to a live one.
 const RELAY_TIME: Duration = Duration::from_secs(5);
-/// One call sends no further run to a member after this many messages.
+/// One call stops sending batches of messages (runs) to a member once it has sent this many
+/// messages.
 const BURST_MAX: u64 = 1024;
 
 /// Another member's progress in the feed. All values are message numbers.
@@ -42,14 +43,15 @@ struct PeerProgress {
 }
 
 impl PeerProgress {
-    /// Returns the member's choice of a relay, if it has recently asked for messages.
+    /// Returns the number that selects the member's relay for when the direct link is down, or
+    /// `None` if the member has sent no recent acknowledgement.
     fn detour(&self, replica: &Replica) -> Option<u64> {
         let (ack, at) = self.last_ack?;
         (replica.now().since(at) < RELAY_TIME).then_some(ack.detour)
     }
 }
 
-/// A run in the backlog.
+/// A completed batch of consecutive messages (a run) in the backlog.
 #[derive(Debug)]
 struct SealedRun {
     messages: MessageRun,
@@ -62,7 +64,8 @@ struct SealedRun {
 /// The sequence of messages that this process has published.
 #[derive(Debug, Default)]
 pub(super) struct Feed {
-    /// A random number, other than 0, that distinguishes this process from the member's others.
+    /// A random, nonzero ID that distinguishes this process from other processes of the same
+    /// member.
     id: u64,
     /// When this process started, if it is not the member's first process.
     restarted_at: Option<Mono>,
@@ -104,7 +107,8 @@ impl Feed {
     /// Appends `message`. The next [`Feed::flush`] sends it, unless it fills its run.
     pub(super) fn publish(&mut self, replica: &Replica, message: &Message) {
         if other_members(replica).next().is_none() {
-            // A node that is about to join may already have subscribers.
+            // There is no member to send to, but a node that is about to join may already have
+            // subscribers. Record a gap, so that such a node detects the missed message.
             return self.skip(replica.now());
         }
         if self.is_closed {
@@ -140,7 +144,8 @@ impl Feed {
         self.forget_acks();
     }
 
-    /// Makes [`Feed::close`] wait for new confirmations, because the end of the feed has moved.
+    /// Makes [`Feed::close`] wait for new acknowledgements, because messages were added after the
+    /// feed was closed.
     fn forget_acks(&mut self) {
         self.receivers.values_mut().for_each(|receiver| receiver.last_ack = None);
     }

@@ -32,7 +32,8 @@ impl MessageKind {
             (Self::KeyEvents, TopicKind::Pattern) => {
                 glob::literal_prefix(name).iter().zip(KEY_EVENT_PREFIX).all(|(a, b)| a == b)
             }
-            // Each node generates the messages of these channels itself.
+            // Exclude the channels whose messages each node generates itself, such as keyspace
+            // notifications.
             (Self::Published, _) => {
                 let prefixes: [&[u8]; 3] = [b"__keyspace@", b"__keyevent@", b"__redis__:"];
                 topic.check_publishing().is_ok() && !prefixes.iter().any(|it| name.starts_with(it))
@@ -42,8 +43,8 @@ impl MessageKind {
 }
 
 impl State {
-    /// Disconnects the subscribers for `traffic` that were connected at `until`, or all of them.
-    /// `cause` says why messages are missing.
+    /// Disconnects the subscribers that expect messages of the kind `traffic`. If `until` is given,
+    /// subscribers that connected later are spared. `cause` says why messages are missing.
     pub(super) fn disconnect(&self, traffic: MessageKind, until: Option<Mono>, cause: &str) {
         let affected = self.mailboxes.values().filter(|mailbox| {
             mailbox.expects(traffic) && until.is_none_or(|until| mailbox.since <= until)

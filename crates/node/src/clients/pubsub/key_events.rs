@@ -168,7 +168,8 @@ impl Hub {
         }
     }
 
-    /// Records that a snapshot has replaced the entries up to `index`, and the state `before`.
+    /// Records that the keyspace events of the entries up to `index` are missing, because a
+    /// snapshot was installed in place of those entries. `before` is the state before the snapshot.
     pub(crate) fn snapshot_installed(
         &self,
         replica: &Replica,
@@ -191,7 +192,7 @@ impl Hub {
         self.miss_key_events(cause);
     }
 
-    /// Disconnects the subscribers for keyspace events, because events are missing.
+    /// Disconnects the subscribers of keyspace notifications, because some events are missing.
     pub(crate) fn miss_key_events(&self, cause: &str) {
         self.0.borrow().disconnect(MessageKind::KeyEvents, None, cause);
     }

@@ -1,8 +1,9 @@
 //! Connects a node's shard members to the root group's pub/sub hub, which holds all subscribers of
 //! the node.
 //!
-//! A shard member returns a script's messages to the client's router, or keeps them if it reports
-//! an unknown outcome. Either passes the messages to its node's hub, which sends them to all nodes.
+//! A shard member returns a script's messages to the client's router, or keeps the messages if it
+//! reports an unknown outcome. Whichever of the two holds the messages passes them to its own
+//! node's hub, which sends them to all nodes.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicUsize;
@@ -24,8 +25,8 @@ use crate::context::local::LocalNode;
 /// The maximum number of messages that the root group's hub accepts from the shards in one event
 /// loop iteration.
 const ITERATION_MESSAGES_MAX: usize = 4096;
-/// The maximum number of messages that a client's `PUBLISH` takes from the shards' queue. The
-/// client's message joins a longer queue instead.
+/// A client's `PUBLISH` first publishes the messages that the shards have queued, if there are at
+/// most this many. Otherwise, the client's message is appended to that queue.
 const FLUSH_MESSAGES_MAX: usize = 256;
 
 /// A thread-safe handle through which shard members use the root group's pub/sub hub.

@@ -10,7 +10,7 @@ use quorate_replica::frames::Frame;
 
 use super::{QUEUED_BYTES_MAX, other_members};
 
-/// What the receiver of a feed wants in return for an [`Ack`].
+/// What a receiver of numbered messages asks their sender to send in response to an [`Ack`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AckRequest {
     Nothing = 0,
@@ -26,8 +26,8 @@ pub(super) struct Ack {
     pub(super) feed: u64,
     /// The number of the first message that is missing.
     pub(super) next: u64,
-    /// A receiver that knows no feed yet does not want messages from before its start, because its
-    /// previous process may have delivered them.
+    /// The receiver's uptime. A receiver that does not know the sender's feed ID yet must not get
+    /// older messages, because its previous process may have delivered them.
     pub(super) uptime_ms: u64,
     /// Selects the relaying member. The receiver increments this after an unanswered request.
     pub(super) detour: u64,
@@ -44,7 +44,7 @@ pub(super) struct SenderPosition {
     pub(super) first: u64,
     /// The age of the message before `first`.
     pub(super) skipped_age_ms: u64,
-    /// All messages with a lower number were sent before this position.
+    /// The sender had sent all messages with a lower number before it sent this position report.
     pub(super) sent: u64,
     /// The age of the feed, if an earlier process of the same member may have had another feed.
     pub(super) restart_age_ms: Option<u64>,

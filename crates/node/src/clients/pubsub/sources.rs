@@ -54,7 +54,8 @@ impl PeerFeed {
 pub(super) struct PeerFeeds {
     all: BTreeMap<NodeId, PeerFeed>,
     started_at: Mono,
-    /// The last tick at which a member was too old for feeds. An earlier restart is no gap.
+    /// The time of the last tick at which some member was too old to number its messages. A
+    /// member's restart before this time does not count as a loss of messages.
     pub(super) unnumbered_at: Mono,
 }
 
@@ -97,8 +98,9 @@ impl PeerFeeds {
         }
     }
 
-    /// Checks a run of `feed` that starts with the message `first`. Returns how many of its
-    /// messages are duplicates, or `None` if earlier messages are missing.
+    /// Checks a received batch of messages from `feed`, which starts with the message number
+    /// `first`. Returns how many of its messages are duplicates, or `None` if earlier messages are
+    /// missing.
     pub(super) fn admit(
         &mut self,
         replica: &Replica,
@@ -132,7 +134,8 @@ impl PeerFeeds {
         }
     }
 
-    /// Handles the position of `member`, and returns the gap that it reveals.
+    /// Handles the report in which `member` states which of its messages it has sent and can still
+    /// send. Returns a gap if this node may have missed messages permanently.
     pub(super) fn on_position(
         &mut self,
         replica: &Replica,
@@ -153,7 +156,8 @@ impl PeerFeeds {
         }
         if position.first > source.next {
             source.next = position.first;
-            // Only the first contact relies on ages, because a paused machine's clock stops.
+            // Trust the reported age of the missed messages only at first contact, because a paused
+            // machine's clock stops. Afterwards, the gap affects all current subscribers.
             until =
                 until.max(Some(ago(if is_first_contact { position.skipped_age_ms } else { 0 })));
         }

@@ -53,7 +53,7 @@ pub(crate) struct CoverageTracker {
     seen_since: BTreeMap<CoverageGap, Mono>,
     /// The lapses in backup or archive coverage that have lasted long enough to be reported.
     lapses: Vec<CoverageGap>,
-    /// The names of the nodes that hold unarchived shards.
+    /// The names of the nodes that are members of shards that are not being archived.
     holders: Vec<String>,
     /// The time of the last backup, and the Raft ID that its creator had when this node learned of
     /// the backup. A node that is rebuilt under the same name receives a new ID.
@@ -117,7 +117,7 @@ impl CoverageTracker {
         if let Some(last) = &history.last
             && self.creator.is_none_or(|(at_ms, _)| at_ms != last.at_ms)
         {
-            // ID 0 belongs to no member.
+            // If the backup's creator is not a member, record ID 0, which matches no member.
             let node = replica.members().by_name(&last.by).map_or(NodeId(0), |(node, _)| node);
             self.creator = Some((last.at_ms, node));
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_env::Mono;
 
-/// Tracks for how long this member has lacked an entry that is not archived either.
+/// Tracks for how long a committed entry has been neither applied by this member nor archived.
 #[derive(Debug, Default)]
 pub(crate) struct MissingEntryTimer {
     /// The index of the missing entry, and when another member reported having applied it.

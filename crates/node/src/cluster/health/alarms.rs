@@ -105,7 +105,8 @@ pub(crate) struct Alarms {
     raised: Vec<Alarm>,
     /// The lowest `max-memory` among the members at the previous alarm check.
     memory_limit: u64,
-    /// When each consumer of the buffer pool last refused a client, within [`REFUSAL_HOLD_TIME`].
+    /// For each use of the buffer pool, when its limit last caused a client to be rejected. Entries
+    /// expire after [`REFUSAL_HOLD_TIME`].
     refusals: BTreeMap<Consumer, Mono>,
 }
 
@@ -204,7 +205,8 @@ impl Alarms {
         self.refusals.retain(|_, at| now.since(*at) < REFUSAL_HOLD_TIME);
         for consumer in pool.take_refusals() {
             if self.refusals.insert(consumer, now).is_none() {
-                // Log the alarm even if it is already active, because it names another limit now.
+                // Log the alarm even if it is already active, because its message names an
+                // additional limit.
                 self.kinds.entry(AlarmKind::BuffersFull).or_default().1.is_raised = false;
             }
         }

@@ -6,8 +6,8 @@
 //! disk never completes a write. A slow leader transfers leadership to a voter with a much faster
 //! disk. If all disks are slow, or the voters share one device, the leader does not change.
 //!
-//! A stalled or full disk causes a transfer almost immediately. A lower latency must persist for
-//! several seconds (see [`degradation`]).
+//! A stalled or full disk causes a transfer almost immediately. A less severe slowdown must persist
+//! for several seconds (see [`degradation`]).
 
 mod degradation;
 pub(crate) mod report;

@@ -374,8 +374,9 @@ impl Gossip {
             replica.hurry_all();
         }
         if clock_status == ClockStatus::InSync {
-            // In a tie, every voter may lead, but starts from the earliest clock. A late expiry is
-            // harmless, whereas an early expiry loses data.
+            // If the voters' clocks disagree and neither side has a majority, every voter may lead,
+            // but uses the earliest of the clocks. A late expiry is harmless, whereas an early
+            // expiry loses data.
             let trusted_ms = match witness {
                 PeerClockAgreement::Contradiction => {
                     self.other_clocks(local.identity.node, &voters, now).fold(wall_ms, u64::min)
@@ -449,8 +450,9 @@ impl Gossip {
         // Only the leader uses the other nodes' memory usage. A follower receives updates too late
         // to reject writes based on them.
         let now = replica.is_elected().then(|| replica.boottime());
-        // An unreachable node never reports that its caches have made room, so a shard without
-        // evictable keys must not wait for that report.
+        // An unreachable node never reports that its other shards have evicted keys. A shard
+        // without evictable keys must not wait for that report, so assume that the eviction has
+        // happened.
         let keyspace = replica.keyspace();
         let needs_neighbours = keyspace.eviction_policy().evicts() && !keyspace.can_evict();
         let loads = Vec::from_iter(self.loads(now).map(|(node, load)| {

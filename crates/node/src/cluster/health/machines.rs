@@ -163,7 +163,8 @@ impl NodeReports {
                 OBSTACLES => {
                     let can_run = reader.bool()?;
                     let count = reader.varint()?;
-                    // Skip the summary, because `CROSS_SLOT_HISTORY` has the same requests.
+                    // Skip the time and the names of the cross-slot requests, because the
+                    // `CROSS_SLOT_HISTORY` section has the same requests.
                     reader.varint()?;
                     for _ in 0..reader.count(1)? {
                         reader.bytes()?;

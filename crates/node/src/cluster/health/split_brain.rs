@@ -54,7 +54,8 @@ enum FencingReason {
     ExpectsMembers(usize),
     /// The node is the only member, and has found another cluster at a seed address.
     OtherCluster,
-    /// The node has bootstrapped alone, and a trusted cluster has a member at the node's address.
+    /// The node has bootstrapped alone, but a trusted node from another cluster has connected to
+    /// it, expecting a member of that cluster at this address.
     Expected,
     /// The node is the only member, and has not probed its seed addresses yet.
     NotProbedYet,

@@ -56,7 +56,7 @@ impl MemberFormats {
             return None;
         };
         // Promoting the leader, which is already a voter, is a no-op. The change only replicates
-        // the note.
+        // its metadata (`note`).
         Some(ConfigurationChange {
             steps: vec![MemberChange::Promote(replica.node())],
             context: note.encode(),

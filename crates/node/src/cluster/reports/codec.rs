@@ -136,7 +136,8 @@ fn put_row(out: &mut Vec<u8>, row: &ShardStatusRow) {
     let ShardStatusRow { status: it, successors, lacks_copy, is_in_split, confirmed, .. } = row;
     put_bytes(out, it.id.as_bytes());
     let is_on_disk = it.engine == EngineKind::Disk.name();
-    // Only a cluster with a cache list, and therefore with format 5, sets this flag.
+    // Only a cluster with configured cache prefixes sets this flag, and those require cluster
+    // format 5.
     let is_cache = it.can_evict_caches == Some(true);
     let flags = [*lacks_copy, is_on_disk, it.holds_expiry, it.has_garbage, *is_in_split, is_cache];
     put_flags(out, &flags);

@@ -16,7 +16,8 @@ use crate::node::Node;
 /// all values that are overwritten during the export.
 const EXPORTS_MAX: usize = 4;
 const CHUNK_BYTES: usize = 256 * 1024;
-/// How long an export waits for the log. Data must remain exportable from a full or stalled disk.
+/// The longest time that an export waits for the log's commit index to become durable. The wait is
+/// limited because data must remain exportable from a full or stalled disk.
 const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
 const SYNC_PAUSE: Duration = Duration::from_millis(2);
 
@@ -94,8 +95,9 @@ impl Node {
     }
 }
 
-/// Returns `file` once the log records that the exported entries are committed. A restart without a
-/// majority applies only those entries, and must not replace a saved file with an older state.
+/// Returns `file` once the log has durably recorded that the exported entries are committed. A node
+/// that restarts without a majority applies only the entries recorded as committed, and a later
+/// export must not replace a saved file with an older state.
 async fn once_commit_is_durable(node: &Node, file: Backup) -> Backup {
     let (clock, write) =
         node.with(|it| (it.local.env.clock.clone(), it.volume.log.borrow_mut().flush()));

@@ -218,7 +218,7 @@ pub(super) struct BlockWriter {
 }
 
 impl BlockWriter {
-    /// Returns a packer and the encoded header, with which the file begins.
+    /// Returns a block writer and the encoded header, with which the file begins.
     pub(super) fn new(header: &Header, kind: Kind) -> io::Result<(Self, Vec<u8>)> {
         let level = if kind == Kind::State { LEVEL } else { ARCHIVE_LEVEL };
         let zstd = zstd::bulk::Compressor::new(level)?;

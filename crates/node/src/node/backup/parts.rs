@@ -15,9 +15,9 @@
 //! different namespaces have the same slots, so this header replaces the runs with the slot ranges
 //! of each shard, followed by [`ShardMap::encode_namespaces`].
 //!
-//! From cluster format 6, a scheduled backup has a header of kind 5, which appends the census of
-//! each shard to a header of kind 4. Retention can then compare two backups database by database,
-//! without downloading the parts.
+//! From cluster format 6, a scheduled backup has a header of kind 5, which appends each shard's key
+//! counts per database (its *census*) to a header of kind 4. Retention can then compare two backups
+//! database by database, without downloading the parts.
 
 use std::sync::Arc;
 
@@ -38,7 +38,8 @@ use super::stream::{ConsumerKind, QUEUED_CHUNKS_MAX, barrier, freeze, pump};
 use crate::node::Node;
 use crate::node::shards::cluster_of_shard;
 
-/// The first cluster format in which every member can read a header with a census.
+/// The first cluster format in which every member can read a backup header with key counts per
+/// database.
 pub const CENSUS_FORMAT: u64 = 6;
 
 /// The summary of one shard in the header of a backup.
@@ -70,7 +71,8 @@ pub struct TableOfContents {
     /// The slots of each shard in this backup. The shard map inside the root group's part can
     /// differ, because the groups are not frozen at the same instant.
     pub map: ShardMap,
-    /// The databases of each shard, starting with shard 1. Empty if the header has no census.
+    /// The key counts per database of each shard, starting with shard 1. Empty if the header does
+    /// not contain these counts.
     pub census: Vec<Vec<DatabaseCounts>>,
 }
 

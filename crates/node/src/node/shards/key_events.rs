@@ -89,8 +89,8 @@ impl Node {
         Ok(position)
     }
 
-    /// Disconnects this node's subscribers for keyspace events, because no member of a shard has
-    /// all events. Call this on the root group's member.
+    /// Disconnects this node's subscribers of keyspace notifications, because no member of a shard
+    /// has all events. Call this on the root group's member.
     pub fn miss_key_events(&self) {
         self.driver
             .borrow()

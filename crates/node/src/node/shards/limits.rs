@@ -26,8 +26,8 @@ impl Node {
         health.gossip.update_replica(replica);
     }
 
-    /// Returns the cache list as of this member's last applied entry. If the list is empty, any key
-    /// may be evicted.
+    /// Returns the key prefixes that are configured as caches, as of this member's last applied
+    /// entry. If there are none, any key may be evicted.
     pub fn caches(&self) -> Arc<PrefixSet> {
         Arc::clone(self.driver.borrow().replica.keyspace().caches())
     }
@@ -69,7 +69,7 @@ impl Node {
         self.with(|it| lack_of_quotas(&it.replica))
     }
 
-    /// Estimates the size of the Redis keys that eviction must keep, from a sample.
+    /// Estimates from a sample the total size of the Redis keys that must not be evicted.
     ///
     /// # Errors
     /// The data can't be read.

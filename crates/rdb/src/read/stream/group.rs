@@ -67,7 +67,8 @@ impl GroupsReader {
             }
         };
         if input.flaw.is_some() {
-            // These pieces are discarded, so nothing would limit the cost of copying long names.
+            // The value has an error and is being skipped, so clear the names. Nothing would limit
+            // the cost of copying long names into each discarded piece.
             open.group.name.clear();
             open.consumer.iter_mut().for_each(|(consumer, _)| consumer.name.clear());
         }

@@ -32,7 +32,7 @@ pub(crate) struct ReplyRecipients {
     /// For this node's group commit: how many replies the entry produces, and since when their
     /// clients have waited.
     pub(crate) answered: Option<(usize, Mono)>,
-    /// The messages of scripts that this node must publish.
+    /// The Pub/Sub messages from the entry's scripts that this node must publish.
     pub(crate) messages: Vec<Message>,
     /// This node's batches that should have been applied before the batches in this entry. They
     /// were lost, and will never be applied.
@@ -127,9 +127,10 @@ impl ReplyRecipients {
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
-    /// Records the logged `messages` of a request, if this process has submitted the request. A
-    /// replay of the log therefore publishes nothing. A shard router receives the messages with its
-    /// reply, unless the request has timed out or the router's session has ended.
+    /// Collects the Pub/Sub `messages` that the entry stores for a request, if this process has
+    /// submitted the request. A replay of the log therefore publishes nothing. A shard router
+    /// receives the messages with its reply, unless the request has timed out or the router's
+    /// session has ended.
     pub(crate) fn note_messages(
         &mut self,
         owner: ReplyDestination,

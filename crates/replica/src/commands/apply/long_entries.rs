@@ -93,7 +93,8 @@ struct BufferedReplies {
 impl BufferedReplies {
     /// Creates an empty buffer. The large values in the replies may take the node's whole memory
     /// limit: they were part of the data already, or the leader counted them before they were read
-    /// from a disk. A lower limit would drop replies, and a dropped reply may be a lost job.
+    /// from a disk. A lower limit would drop replies, and dropping the reply to a pop loses the
+    /// popped element.
     fn new(node: NodeId, is_proposer: bool, max_memory_bytes: u64) -> Self {
         let value_bytes_max = max_memory_bytes.max(UNREAD_BYTES_MAX as u64);
         Self { node, is_proposer, value_bytes_max, ..Self::default() }

@@ -312,7 +312,8 @@ fn fetch_missing(
         return true;
     };
     cleanup.fetch(index, on.now());
-    // A dry run on an earlier state would find other records, and save no waiting.
+    // Start the housekeeping dry run only when its entry is next. On an earlier state, the dry run
+    // would prefetch the wrong records.
     let dry_run = on.keyspace().dry_run();
     let CleanupLimits { expire_max, clear_max, indexing } = limits;
     on.read_elsewhere(move || {

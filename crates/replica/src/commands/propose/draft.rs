@@ -96,7 +96,8 @@ impl Proposer<'_> {
             *self.next_entry = NextEntry::Draft(Box::new(draft));
             return false;
         }
-        // A full disk may stay full, so propose anyway: that fails, and refuses the clients.
+        // A full disk may stay full, so do not wait for space. The proposal then fails, and the
+        // entry's clients receive an error.
         let is_accepted = self.on.group().is_some_and(|group| {
             matches!(group.accepts(draft.made.entry.len()), Ok(()) | Err(ProposeError::Full))
         });

@@ -50,7 +50,8 @@ pub(crate) struct GrowthAllowance {
     pub(crate) for_versioned: u64,
     /// The extra space that eviction will free, for a write that can't wait for the next entry.
     pub(crate) evictable: u64,
-    /// The most that `evictable` may become in a large trial.
+    /// The upper limit for `evictable` when an oversized request is executed again with higher
+    /// limits (in a large trial).
     pub(crate) evictable_max: u64,
     /// The memory that this node may use while it executes the entry speculatively or applies it.
     pub(crate) memory: u64,
@@ -225,7 +226,8 @@ impl DataLimitTracker {
         evicts: bool,
     ) -> GrowthAllowance {
         let (level, quota, reserve) = (on.level(), on.quota_level(), on.memory_reserve);
-        // Update this now: until the next tick, each entry would otherwise get a new reserve.
+        // Record where the reserves begin now. Otherwise, each entry until the next tick would get
+        // a new reserve.
         self.note(on, level, quota);
         let proposed = writes.in_flight.bounds().growth;
         let taken = level.used.saturating_add(proposed);
@@ -247,7 +249,8 @@ impl DataLimitTracker {
         if evicts && on.can_free_memory() {
             space.below_limit = space.below_limit.max(reserve / 2);
             space.below_ceiling = space.below_ceiling.max(reserve);
-            // One request may be as large as without shards, because the other shards evict too.
+            // Allow one request to be as large as in an unsharded cluster, because the node's other
+            // shards also evict keys to make space.
             let whole = on.smallest_memory_bytes().min(quota.map_or(u64::MAX, |it| it.limit));
             space.evictable = (whole / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64)
                 + local::reserve(whole).saturating_sub(reserve);
@@ -294,7 +297,7 @@ pub(crate) struct EntryGrowthBounds {
 impl WorkEstimate {
     /// Returns the maximum memory that the commands' arguments occupy once they are stored.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        // A key and a member of a sorted set are stored twice.
+        // Count the bytes twice, because a key and a member of a sorted set are stored twice.
         const ARGUMENT_BYTES: usize = 128;
         (2 * self.bytes + ARGUMENT_BYTES * self.args) as u64
     }

@@ -1,8 +1,10 @@
 //! Lets a script exceed the size of a log entry and the ordinary memory limits
 //! (`docs/design/scripts.md`).
 //!
-//! If the first request of a trial exceeds one of those limits, the leader executes the request
-//! again in a *large* trial. The leader then stages the effects, and proposes nothing in between:
+//! If the first request of a speculative execution (a *trial*) exceeds one of those limits, the
+//! leader executes the request again in a *large* trial. The leader then stages the script's
+//! effects: it splits them into pieces, and proposes one entry per piece with no other entry in
+//! between:
 //!
 //! ```text
 //!   | STAGE.BEGIN, STAGE.APPEND 0 | STAGE.APPEND 1 | ... | STAGE.APPEND 63 | STAGE.RUN |
@@ -19,13 +21,15 @@ use quorate_api::{CommandId, command};
 use crate::context::local::ReplicaContext;
 use crate::encoding::entry::{self, AclPreconditions};
 
-/// The number of entries that precede the entry of a large trial.
+/// The number of entries that carry the pieces of a large script's effects. They precede the entry
+/// that applies the effects.
 pub(super) const PIECES: u64 = 64;
 /// The leader holds a script's data about this many times: in Lua, in the trial's temporary layer,
 /// as collected writes and reply, and encoded.
 const COPIES: u64 = 4;
 
-/// When a trial is repeated as a large trial, and what it may use then.
+/// The threshold above which a script is executed again with higher limits (in a large trial), and
+/// those higher limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LargeTrialLimits {
     /// The size of a script's effects above which the trial is repeated.
@@ -54,10 +58,11 @@ impl LargeTrialLimits {
 /// An iterator over the entries that stage a script's effects.
 #[derive(Debug)]
 pub(crate) struct Pieces {
-    /// The header of the last entry. Time must not advance before that entry, or keys that the
-    /// script has seen could expire.
+    /// The entry header for each piece, with the timestamp of the final entry. Time must not
+    /// advance before the final entry, or keys that the script has seen could expire.
     header: Vec<u8>,
-    /// The preconditions of the request, so that a piece is accepted wherever the request is.
+    /// The request's ACL and scope preconditions, so that each piece is accepted whenever the
+    /// request would be.
     conditions: AclPreconditions,
     object: String,
     /// The part of the encoded effects that is in no entry yet.
@@ -85,7 +90,8 @@ impl Pieces {
         self.put(out, CommandId::StageRun, &[self.object.as_bytes()]);
     }
 
-    /// The staged object, if any piece has been taken.
+    /// Returns the ID of the object in which the effects are staged, or `None` if this iterator has
+    /// not produced an entry yet.
     pub(super) fn begun(&self) -> Option<&str> {
         (self.number > 0).then_some(&self.object)
     }

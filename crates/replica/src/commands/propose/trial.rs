@@ -82,6 +82,7 @@ pub(crate) struct TrialContext<'a> {
     /// from it.
     pub(crate) time_us: &'a Cell<u64>,
     pub(crate) space: GrowthAllowance,
+    /// The higher limits with which an oversized request is executed again (in a large trial).
     /// `None` if the cluster format does not permit a large trial.
     pub(crate) large: Option<LargeTrialLimits>,
     /// True in a large trial, which executes only the first request.
@@ -103,11 +104,11 @@ pub(crate) struct BuiltEntry {
     pub(crate) entry: Vec<u8>,
     /// After a large trial: the entries that must directly precede this one.
     pub(crate) pieces: Option<Box<Pieces>>,
-    /// Even a large trial has refused its request.
+    /// True if the request was rejected even with the higher limits of a large trial.
     pub(crate) has_refused_large: bool,
     /// The Pub/Sub messages that the leader publishes when the entry is applied.
     pub(crate) messages: Vec<Message>,
-    /// The entry carries messages of a request that was not forwarded.
+    /// True if the entry stores Pub/Sub messages of a request that the leader's own node received.
     pub(crate) has_logged_messages: bool,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
@@ -129,7 +130,7 @@ enum TrialStopReason {
     /// Applying the entry will take long, but the entry is not yet marked as long. The mark is
     /// stored in its random seed, so the entry must be executed again.
     Unmarked,
-    /// The first request needs a large trial.
+    /// The first request exceeds the ordinary limits, and must run again with higher limits.
     Outgrown,
 }
 
@@ -202,7 +203,8 @@ pub(crate) fn make_entry(
     }
 }
 
-/// Repeats a trial as a large trial. `limits` are the ordinary limits of Lua.
+/// Repeats a speculative execution for only the first request, with higher limits (a large trial).
+/// `limits` are the ordinary limits of Lua.
 fn make_large_entry(
     keyspace: &mut Keyspace,
     limits: Limits,
@@ -217,7 +219,7 @@ fn make_large_entry(
     let mut space = inputs.space;
     space.memory = space.memory.max(bytes as u64);
     space.evictable = space.evictable.max(space.evictable_max.min(bytes as u64));
-    // A VM of its own returns its memory as soon as the trial ends.
+    // Use a separate Lua VM, so that its memory is freed as soon as the trial ends.
     let mut lua =
         Interpreter::new(Limits { memory_bytes: limits.memory_bytes.max(bytes), ..limits });
     let mut marked = input.to_vec();
@@ -372,7 +374,8 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
         if let Err(TrialStopReason::Refused(refusal)) = &taken {
             self.go_back(before);
             self.put_refusal((parts, part), refusal);
-            // Job queues swallow this error, and run the same script again for ever.
+            // Log the rejection, because job queue libraries swallow this error and retry the same
+            // script forever.
             if let (true, Reply::Error(error)) = (self.inputs.is_large, refusal) {
                 tracing::warn!(error = %error.spelled(), "a large request was refused");
                 self.has_refused_large = true;
@@ -523,7 +526,8 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             return Err(TrialStopReason::Unmarked);
         }
         if self.inputs.is_large {
-            // The reply precedes the part, so that replicas can decode it without joining pieces.
+            // Put the reply before the encoded commands, so that replicas can decode the reply
+            // without joining the staged pieces.
             let mut effects = std::mem::take(&mut self.reply);
             entry::put_tried(&mut effects, &[], &messages, (calls.count, &calls.out));
             let (timestamp_ms, ..) = PartDecoder::of_entry(self.input, Vec::new())?;
@@ -543,7 +547,8 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
         self.scope = scope;
         match part {
             Part::Command(command) if command.spec.id == CommandId::StageExec => {
-                // The transaction exceeds an entry, so an ordinary trial would usually be wasted.
+                // A staged transaction is larger than one entry, so go directly to a large trial.
+                // An execution with the ordinary limits would usually be wasted.
                 if self.inputs.large.is_some() && !self.inputs.is_large {
                     return Err(AbortReason::Full);
                 }

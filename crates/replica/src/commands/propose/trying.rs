@@ -38,7 +38,7 @@ use crate::state::error::ApplyError;
 
 /// How often the leader tells followers that their forwarded batches are waiting for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
-/// The most pieces of a script's effects that are proposed and not yet applied.
+/// The maximum number of unapplied log entries that carry pieces of a large script's effects.
 const PIECES_IN_FLIGHT_MAX: u64 = 4;
 
 /// The input from which a speculative execution builds an entry.
@@ -53,13 +53,14 @@ pub(crate) struct TrialEntryInput {
     pub(crate) clients: Option<BlockedClientsView>,
 }
 
-/// What a trial is waiting for.
+/// What a speculative execution (trial) is waiting for.
 enum TrialPhase {
-    /// Its keys are being read from disk.
+    /// The trial's keys are being read from disk.
     Fetching(TrialEntryInput),
-    /// It runs on a worker thread.
+    /// The trial is running on a worker thread.
     Running,
-    /// It has built an entry, which the pieces of its effects must precede.
+    /// The trial has built an entry. The entries with the pieces of a large script's effects must
+    /// be proposed first.
     Staging(Box<Pieces>, BuiltEntry),
 }
 
@@ -91,7 +92,8 @@ impl PendingTrial {
     ) -> (NextEntryBatches, bool) {
         self.is_given_up.store(true, Ordering::Relaxed);
         queue.give_back(&self.taken.attempts);
-        // If this write fails, housekeeping removes the pieces later.
+        // Delete the pieces that were already staged. If this write fails, housekeeping removes
+        // them later.
         if let TrialPhase::Staging(pieces, _) = &self.phase
             && let Some(object) = pieces.begun()
         {
@@ -239,7 +241,8 @@ impl Proposer<'_> {
     }
 
     fn submit_trial(&mut self, taken: NextEntryBatches, made: BuiltEntry, is_killed: bool) -> bool {
-        // An entry that begins with retries of blocked commands has no other requests here.
+        // Report the execution times of slow requests. An entry that begins with retries of blocked
+        // commands contains none of the clients' new requests.
         if taken.attempts.is_empty() {
             for &(nth, took) in &made.took {
                 tell_time(self.on, &taken, nth, took);

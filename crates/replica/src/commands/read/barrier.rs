@@ -225,7 +225,8 @@ impl ReadQueues {
         on.send_frame(node, LinkKind::Control, &frame);
     }
 
-    /// On the leader, returns `count` tickets for rehearsed pops, if as many are left.
+    /// On the leader, allocates `count` IDs (tickets) for pops that run as reads and may block
+    /// without a log entry. Returns an empty range if too few IDs are left.
     pub(crate) fn take_tickets(&mut self, on: &ReplicaContext, count: u64) -> Range<u64> {
         let group = on.group().filter(|_| count > 0 && on.is_leading());
         group.map_or(0..0, |group| self.tickets.take(group.commit(), count))

@@ -334,7 +334,8 @@ impl WorkerThreadReads {
 
     /// On each tick: fails overdue reads, cancels abandoned jobs, and starts the next long read.
     pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
-        // As long as some disk reads complete, the others are only queued.
+        // The disk is not stalled as long as some disk reads complete. The other reads are then
+        // only waiting for their turn.
         let is_stalled = on.is_overdue(CommandStage::Stalled, self.disk_progress_at, false);
         let is_late = |_: &u64, job: &mut RunningReadJob| {
             let progress = if is_stalled && job.is_from_disk {
@@ -473,8 +474,8 @@ fn takes_too_long() -> Error {
     Error::not_applied("this read takes too long; ask for less data per request")
 }
 
-/// Executes the reads in `bytes` on a worker thread, within `budget`. `clients` has the memory
-/// account and the list form of each read.
+/// Executes the reads in `bytes` on a worker thread, within `budget`. `clients` has each read's
+/// memory account, and the format in which the read returns many elements.
 fn answer(
     view: SharedKeyspaceView,
     mut route: ReadWorkerKind,

@@ -27,9 +27,10 @@ pub(crate) struct ReadBatch {
     pub(crate) parts: Vec<u8>,
     pub(crate) reply_handles: Vec<ReplyHandle>,
     pub(crate) since: Mono,
-    /// The number of rehearsed blocking pops, each of which may need a ticket.
+    /// The number of blocking pops that run as reads (rehearsals). Each needs a blocked command ID
+    /// (ticket) if it blocks.
     pub(crate) pops: u64,
-    /// On a follower: the tickets that the leader has sent with the read index.
+    /// On a follower: the IDs for blocked pops that the leader has sent with the read index.
     pub(crate) tickets: Range<u64>,
 }
 
@@ -78,7 +79,7 @@ impl ReadBatch {
 pub(crate) struct ReadIndexWaiter {
     pub(crate) node: NodeId,
     pub(crate) number: u64,
-    /// How many tickets the member needs.
+    /// How many IDs (tickets) the member needs for pops that may block.
     pub(crate) pops: u64,
 }
 
@@ -143,7 +144,8 @@ pub(crate) struct ReadQueues {
     pub(crate) questions: VecDeque<ReadIndexRequest>,
     pub(super) window: ReadIndexLimiter,
     pub(crate) indexed: VecDeque<ConfirmedReads>,
-    /// The rehearsals whose read index is applied, each batch with the leader's clock time.
+    /// The writes that run as reads because they will probably change nothing (rehearsals), and
+    /// whose read index is applied. Each batch has the leader's clock time.
     pub(crate) rehearsals: Vec<(ReadBatch, u64)>,
     pub(crate) tickets: BlockedIdAllocator,
     pub(crate) deferred: WorkerThreadReads,

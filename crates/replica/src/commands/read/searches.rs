@@ -13,7 +13,8 @@ use crate::context::admission::{AdmissionQueue, UserConnectionKey};
 use crate::context::local::ReplicaContext;
 use crate::encoding::entry::PartDecoder;
 
-/// The expected cost of a search, and the least that a turn is charged, in microseconds.
+/// The expected duration of a search, and the minimum that the fair queue charges for one search,
+/// in microseconds.
 const COST_MIN: u64 = 1000;
 
 /// Returns when the TIMEOUT of an encoded request that starts `now` ends.

@@ -8,19 +8,20 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The most scripts that are remembered. Beyond that, all are forgotten.
 const SCRIPTS_MAX: usize = 4096;
-/// A call that writes raises the script's doubt by this much, and any other call lowers it by one.
+/// A script's *doubt* is a score for how likely the script is to write. A call that writes raises
+/// the score by this much, and any other call lowers it by one.
 const DOUBT_PER_WRITE: u32 = 3;
-/// Up to this doubt, the next call is tested again at once. A new script writes twice only because
-/// it is stored and marked as used.
+/// Up to this score, the script's next call is still tested for whether it only reads. The margin
+/// covers a new read-only script, whose first two calls write to store it and mark it as used.
 const DOUBT_FORGIVEN: u32 = 4;
-/// At the highest doubt, one call is tested in about a second.
+/// The highest score. A script with this score is tested for being read-only about once per second.
 const DOUBT_MAX: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WritePrediction {
     Reads,
     Writes,
-    /// The script has written before, and it is time to test it again.
+    /// The script has written before, and it is time to test again whether it only reads.
     Unsure,
 }
 
@@ -30,7 +31,7 @@ struct CallHistory {
     writes_until: Mono,
 }
 
-/// The habits of scripts and functions, by the hash of their text, SHA1 or name.
+/// The recent write behaviour of scripts and functions, by the hash of their text, SHA1 or name.
 #[derive(Debug, Default)]
 pub(crate) struct WritePredictor(BTreeMap<u64, CallHistory>);
 
@@ -41,7 +42,8 @@ impl WritePredictor {
             Some(habit) if now < habit.writes_until => WritePrediction::Writes,
             Some(CallHistory { doubt: 0, .. }) => WritePrediction::Reads,
             Some(_) => WritePrediction::Unsure,
-            // Some applications never send the same script twice.
+            // Assume that an unknown script writes. Limit the size of the map, because some
+            // applications never send the same script twice.
             None => {
                 if self.0.len() == SCRIPTS_MAX {
                     self.0.clear();

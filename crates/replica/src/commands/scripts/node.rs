@@ -106,8 +106,8 @@ impl ScriptNodeInfo {
         }
     }
 
-    /// True if a script has asked a follower for the time or for INFO since the last
-    /// [`ScriptNodeInfo::end_run`]. Writing scripts rely on the leader's answers to both.
+    /// True if this node is a follower, and a script has called TIME or INFO since the last
+    /// [`ScriptNodeInfo::end_run`]. Scripts that may write rely on the leader's replies to both.
     pub(crate) fn has_asked_follower(&self) -> bool {
         let asks = |it: &ScriptCalls| matches!(it.command, CommandId::Time | CommandId::Info);
         !self.is_leader && self.calls.borrow().iter().any(asks)

@@ -314,7 +314,8 @@ fn invalid_watchers_and_watchers_above_the_limit_are_rejected() {
     assert_eq!([create(None, b"a", b""), create(None, b"a", b"")], [Ok(0), Ok(2)]);
     assert_eq!(create(None, b"b", b"b"), Err(WatchRefusal::EmptyRange));
     assert_eq!(create(None, &vec![1; KEY_BYTES_MAX + 1], b""), Err(WatchRefusal::KeyTooLong));
-    // The ceiling of the fixture's pool is 120 MiB, and the range of a key ends one byte later.
+    // The fixture's buffer pool has a ceiling of 120 MiB. Each watcher's key range takes 3 bytes:
+    // the key `a`, and the range end `a\0`.
     let fitting = ((120 << 20) - STREAM_BYTES) / (WATCHER_BYTES + 3);
     let created = 3 + (0..2 * fitting).take_while(|_| create(None, b"a", b"").is_ok()).count();
     assert!((fitting..fitting + 64).contains(&created), "the pool counts in steps: {created}");

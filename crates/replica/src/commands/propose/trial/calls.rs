@@ -29,7 +29,7 @@ const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct EntrySpace {
     pub(super) bytes: usize,
-    /// The number of commands in the entry at which the script may add no more.
+    /// The script may add no more commands once the entry contains this many.
     pub(super) position: u64,
     /// The size of one command's reply beyond which the request needs a large trial.
     pub(super) read_bytes: Option<usize>,

@@ -63,7 +63,8 @@ impl<'c> TrialState<'_, '_, 'c, '_> {
 
     fn has_space(&mut self, request: &TrialRequest<'_>, ticket: &BlockedCommand) -> bool {
         let space = self.space_for(request);
-        // A client that left while the effects are staged would make the whole script run again.
+        // Add no retries in a large trial. If a blocked client disconnected while the script's
+        // effects were being staged, the whole script would have to run again.
         self.inputs.clients.is_some_and(|clients| clients.may_carry && !self.inputs.is_large)
             && !ticket.goes_first
             && ticket.part.len() < space.bytes

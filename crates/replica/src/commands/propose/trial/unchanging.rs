@@ -1,4 +1,4 @@
-//! Executes writes as in a trial, but only as long as they change nothing, so that their replies
+//! Executes writes speculatively, but only as long as they change nothing, so that their replies
 //! need no log entry ([`crate::replica::rehearsals`]).
 
 use std::cell::RefCell;
@@ -16,7 +16,8 @@ use crate::encoding::entry::PartDecoder;
 use crate::state::error::ApplyError;
 use crate::state::rights;
 
-/// Without any space, a request is aborted at its first change or published message.
+/// Allows no space in the log entry, so that a request is aborted at its first change or published
+/// message.
 const NO_SPACE: EntrySpace =
     EntrySpace { bytes: 0, position: ENTRY_COMMANDS_MAX as u64, read_bytes: None };
 
