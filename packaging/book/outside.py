@@ -18,7 +18,7 @@ def for_the_book(match: re.Match[str], page: str) -> str:
         return match[0]
     path = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page), file))
     if path == "docs/SUMMARY.md":
-        # It is the sidebar.
+        # mdBook renders SUMMARY.md as the sidebar and not as a page, so drop the link.
         return text
     if not path.startswith("docs/"):
         return f"`{path}`" if path.endswith(text.strip("`")) and "." in text else f"{text} (`{path}`)"

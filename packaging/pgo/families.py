@@ -92,7 +92,7 @@ def transactions(n: int, size: int) -> list[Command]:
 def scripts(n: int, size: int) -> list[Command]:
     def run(script: str, argument: object) -> Command:
         return ["EVAL", script, len(loads.KEYS), *loads.KEYS, loads.OPTIONS, 1_800_000_000_000, argument]
-    # The job's ID is its step's number, because `script_data` sets the counter to the size.
+    # The added job's ID equals `n`, because `script_data` initializes the job ID counter to `size - 1`.
     return [run(loads.ADD, '{"number":5}'), run(loads.TAKE, ""), run(loads.END, n), *[f"FCALL reserve 1 shelf item-{n % 9}"] * 5]
 
 
@@ -115,7 +115,7 @@ def documents(n: int, size: int) -> list[Command]:
 def search(name: str, schema: str, *queries: str) -> Commands:
     """Searches and updates one field, in an index of hashes and in an index of JSON documents."""
     def write(n: int, size: int) -> list[Command]:
-        # The rotation changes the indexed value when a key is written again.
+        # Adding the number of passes over the keys changes the indexed value when a key is written again.
         turn = n + n // size
         values = {"TAG": WORDS[turn % 5], "NUMERIC": turn % 50, "TEXT": " ".join(WORDS[(turn + offset) % len(WORDS)] for offset in range(6))}
         value = values[schema]

@@ -18,7 +18,7 @@ STARTS = 3
 BINDS = ["", "", "127.0.0.1", "127.0.0.1 -::1", "127.0.0.1 ::", "0.0.0.0", "::1", f"127.0.0.1 {PUBLIC}", f"{PUBLIC} -192.0.2.1", "::* *"]
 PERMISSIONS = ["~* &* +@all", "~* &* +@all", "~app:* +@all -@admin", "~* +@read", "%R~app:* +@all", "~* &* +@all -set",
                "~* +sync +psync +exists", "~* +lastsave"]
-# The cluster keeps a user that only a client has created, so Redis gets this user as it would after ACL SAVE.
+# Quorate keeps a user that was created only by a client's command, so the test gives Redis this user too, as if after ACL SAVE.
 EXTRA_USER = "extra on >three ~app:* +@read"
 CHANGES = ["default -set", "default nopass", "default >three", "default resetpass >two", "default off", "default ~* +@all", EXTRA_USER]
 CHANGES_OF_APP = ["app >three", "app ~* +@all", "app off", "app nopass"]
@@ -141,7 +141,7 @@ def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work:
     if is_first and not start.is_stricter:
         assert not (missing := list(expected - before)), f"only Redis permits {missing[:5]} at {start}"
     if start.is_stricter:
-        # A new password is added to `requirepass`, which Redis has ignored.
+        # In Quorate, a password that a client adds is valid in addition to `requirepass`, which Redis has ignored.
         kept = [start.requirepass]
     for change, login in applied:
         if change == "default resetpass >two":

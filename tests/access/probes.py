@@ -21,7 +21,7 @@ TIMEOUT_SECONDS = 60
 # Each reply has one line.
 COMMANDS = {"read app": "EXISTS app:1", "read other": "EXISTS other", "write app": "SET app:1 v", "configure": "CONFIG SET slowlog-max-len 128",
             "check saves": "LASTSAVE"}
-# The versioned keys of etcd count as other keys.
+# Requests for etcd's versioned keys are labelled "other", like those for keys outside `app:`.
 REQUESTS = [
     ("read app", "GET", "/v1/kv/app:1", None),
     ("read other", "GET", "/v1/kv/other", None),

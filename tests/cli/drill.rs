@@ -174,7 +174,8 @@ fn a_leader_hands_over_on_sigterm_but_not_when_the_whole_demo_stops() {
     let second = leader(&state).unwrap();
     assert_eq!(demo.process.terminate(), Some(0));
 
-    // A node that waits for the others keeps running Raft, and so logs that it has lost its role.
+    // A node that is stopped alone waits for the other nodes and keeps running Raft, so it logs
+    // that it has become a follower. Nodes that the demo stops together must not log a role change.
     let after_the_signal = |node| log(node).split_once("SIGTERM").unwrap().1.to_owned();
     let (alone, together) = (after_the_signal(&first), after_the_signal(&second));
     assert!(alone.contains("role=Follower"), "{alone}");

@@ -85,7 +85,8 @@ impl Service {
         let pipeline =
             ["EXISTS k", "CONFIG GET maxmemory-policy", "CONFIG GET notify-keyspace-events"];
         until("the first read", || {
-            // The start's check of the port can accept a connection, and then reset it.
+            // At startup, the server checks the port with a temporary listener, which can accept a
+            // connection and then reset it.
             ask(&self.addr, "PING")?;
             let lines = self.converse(&pipeline, 11);
             lines[0].starts_with(':').then(|| [lines[5].clone(), lines[10].clone()])
@@ -177,7 +178,8 @@ fn a_first_start_is_refused_if_the_appendonly_setting_would_skip_existing_data()
     assert!(refusal(&first, "").contains("set appendonly yes"));
     assert_eq!(first.start("--appendonly yes").process.terminate(), Some(0));
 
-    // Redis writes its version first, by which a start tells its files from Quorate's.
+    // Redis writes its version as the first field of an RDB file. At startup, the server uses that
+    // field to distinguish Redis' files from Quorate's.
     let dump = fs::read(first.path("dump.rdb")).unwrap();
     let (version, no_checksum) = (b"\xfa\x09redis-ver\x057.0.0", [0; 8]);
     let dump = [&dump[..9], version, &dump[9..dump.len() - 8], &no_checksum].concat();
@@ -294,7 +296,7 @@ fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
     let ended = run_command(&mut service.command("--dbfilename b.rdb"));
     assert!(ended.code == Some(1) && ended.err.contains("its own dir"), "{ended:?}");
 
-    // The error's advice for a renamed file keeps the data.
+    // Following the error's advice for a renamed RDB file must keep the data.
     fs::remove_file(service.path("quorate/redis-files.json")).unwrap();
     assert_eq!(service.start("--dbfilename b.rdb").ask("GET owner"), "a");
 }

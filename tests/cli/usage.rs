@@ -143,7 +143,7 @@ fn the_version_includes_the_git_commit_and_differs_from_the_recorded_release() {
 #[test]
 fn a_demo_on_a_taken_port_says_so() {
     let dir = TestDir::new();
-    // A port that leaves free ones after it for the other nodes.
+    // Occupy a port that is low enough for the demo's other nodes to have ports above it.
     let taken = (0..)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())
         .find(|listener| listener.local_addr().unwrap().port() < 65_000)

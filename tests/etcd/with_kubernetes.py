@@ -114,7 +114,7 @@ def run(cluster: EtcdCluster) -> str:
         assert json.load(send(port + METRICS_OFFSET, "GET", "/health?exclude=NOSPACE&serializable=true"))["health"] == "true"
         assert b"\netcd_server_has_leader 1\n" in send(port + METRICS_OFFSET, "GET", "/metrics").read()
     version = eventually("widgets are served", lambda: kube("GET", WIDGETS))["metadata"]["resourceVersion"]
-    # One request for the whole run. The API server would end it if its own watch of the store had a gap.
+    # Use one watch request for the whole run. The API server would end this watch if its own watch of the store had a gap.
     watch, added = kube.open("GET", f"{WIDGETS}?watch=1&resourceVersion={version}&timeoutSeconds=3600"), list[str]()
 
     def note_added() -> None:

@@ -51,7 +51,7 @@ def run(cluster: EtcdCluster) -> str:
     assert not objects(kube)
     last_version = int(kube("POST", f"{NAMESPACES}/default/configmaps", {"metadata": {"name": "late"}})["metadata"]["resourceVersion"])
 
-    # The mistake is the namespace's second write, which marks it for deletion. Its key is deleted last, once the namespace is empty.
+    # The write to undo is the namespace's second write, which marks it for deletion. The namespace's key is deleted last, once it is empty.
     eventually("the archive has its end", lambda: any("VKV.DEL" in line for line in writes_to_the_namespace()))
     mistake = writes_to_the_namespace()[1].split()[0]
     for process in (kube.controllers, kube.apiserver, *cluster.members):

@@ -90,7 +90,7 @@ class Trial:
         bullmq.stop("slow")
 
     def apply_plan(self) -> None:
-        # The programs are too slow to need shards, and the host may have few cores.
+        # Pass --all, because the programs cause too little load to need shards, and the host may have few cores.
         plan = self.quorate("shard", "plan", "--all", "--watch", "5s")
         print(plan)
         if "quorate shard split --prefix bull:" not in plan.splitlines():

@@ -17,7 +17,7 @@ KILLS = 3
 TURNS_PER_LEADER = 10
 PROGRAM_SECONDS_MAX = 180
 PRINTED_LINES_MAX = 400
-# These programs check their main paths by default, and take turns if their argument is `turns`.
+# By default, these programs check their main features. With the argument `turns`, they write and read in a loop.
 MEMORIES = ["mem0_memory.py", "agent_framework_memory.py", "langgraph_store.js"]
 NODE_PACKAGES = ["@langchain/core@1.5.7", "@langchain/langgraph-checkpoint@1.2.3", "@langchain/langgraph-checkpoint-redis@1.0.11", "redis@4.7.1"]
 NODE_PREFIX = INSTALLED / "documents-node"

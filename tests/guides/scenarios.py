@@ -52,7 +52,7 @@ def one_node(cluster: Cluster, page: Page) -> None:
 
 
 def deploy(cluster: Cluster, page: Page) -> None:
-    # Every scenario creates its cluster with these sections. Sharing their commands records which of them ran.
+    # Every scenario creates its cluster with this page's sections. Share the command objects, so that this page records which commands ran.
     page.commands = cluster.deploy.commands
     cluster.create()
     assert cluster.run(page["status"]).count("follower") >= 2

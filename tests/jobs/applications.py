@@ -18,7 +18,7 @@ from .targets import Quorate, SingleValkey, Target, ValkeyWithSentinel
 NAMES = ["Sidekiq", "Celery", "RQ", "BullMQ"]
 CASES = {"applications/memory": "Quorate, memory engine", "applications/disk": "Quorate, disk engine"}
 CONTROLS = {"applications/valkey": "One Valkey", "applications/sentinel": "Valkey with Sentinel"}
-# The deaths come first, so that BullMQ's locks expire during the other faults.
+# The faults that kill a node come first, so that BullMQ's locks expire during the other faults.
 FAULTS = ["kill -9", "silent death", "partition", "stalled majority"]
 ROLES = ["follower", "leader"]
 SILENCE_SECONDS = 1.5
@@ -47,7 +47,8 @@ class Trial:
             for role in ROLES:
                 self.recover(role)
                 self.periods.append((time.time(), fault))
-                # The fixed part keeps a death from excusing an earlier loss. The random part varies the phase of the producers.
+                # The fixed delay keeps an earlier job loss from being attributed to the next node failure. The random delay varies the producers'
+                # phase.
                 time.sleep(REORDERING_SECONDS_MAX + self.chance.random())
                 actual_role = self.target.prepare(role)
                 print(f"{clock()} {fault}, with the workers on the {actual_role}")

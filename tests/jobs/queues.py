@@ -52,7 +52,7 @@ class Queue:
     acknowledged: list[int] = dataclasses.field(default_factory=list)
     delivered: list[int] = dataclasses.field(default_factory=list)
     has_living_worker: bool = False
-    # Each pop is undone by a write of its own, so only the jobs of one pop keep their order.
+    # Whether the waiting jobs must be in order. Each pop is undone by a separate write, so only jobs that one pop has taken keep their order.
     keeps_order: bool = True
 
     def next_push(self) -> list[object]:

@@ -74,7 +74,7 @@ class Tries:
         self.has_front_threads = has_front_threads
         self.chance = chance
         self.node = cluster.with_role(role)
-        # The leader, unless the workers use the leader.
+        # A voter other than the workers' node. It is the leader, unless the workers use the leader.
         self.other = cluster.other_voters(self.node)[-1]
         self.prefix = f"{TAG}{chance.getrandbits(16):04x}"
         self.groups: dict[str, list[Queue]] = {}

@@ -60,7 +60,7 @@ fn no_error_message_tells_a_library_user_to_run_a_cli_command() {
     assert!(messages.len() > 30, "the search has missed messages: {messages:#?}");
     // The library cannot create shards or namespaces, run an import, or change the cache list.
     let exempt = ["shard", "namespace", "wait for `quorate import`", "`quorate cache remove"];
-    // This fragment gets its backticks in another literal.
+    // Skip this part of a message, because another literal adds the backticks around it.
     messages.retain(|message| message != "quorate member replace {name} {addr}");
     let mut left = Vec::from_iter(messages.iter().map(|message| received(message)));
     left.retain(|text| advises_the_binary(text) && !exempt.iter().any(|it| text.contains(it)));

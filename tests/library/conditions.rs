@@ -27,7 +27,8 @@ fn a_delayed_transaction_of_a_former_lock_holder_has_no_effect() -> Outcome {
         let first = old.versioned().campaign("task", "old", Duration::from_secs(5)).await?;
         assert!(old.transaction(write(&first, "first")).await?.is_some());
 
-        // The write starts while the lock is held, and reaches the leader after the successor's.
+        // The old holder's write starts while it holds the lock, and reaches the leader after the
+        // new holder's write.
         cluster.partition(&[followers[0]]);
         let succession = async {
             let second = new.versioned().campaign("task", "new", LONG).await.unwrap();

@@ -1,6 +1,7 @@
-//! Types of the library that programs may match without a wildcard, or build field by field: one
-//! more variant or field would break them. Where this file no longer compiles, the library has to
-//! grow in another way (docs/use/library.md, "API stability"). There is nothing to run.
+//! Lists the library's types that applications may match without a wildcard, or build field by
+//! field. Adding a variant or field would break those applications. If a change makes this file
+//! fail to compile, extend the library in another way (docs/use/library.md, "API stability"). The
+//! code only has to compile.
 
 #![expect(
     clippy::needless_pass_by_value,
@@ -17,7 +18,7 @@ use quorate::{
     Revision, Role, ServeError, ServerConfig, StartError, Swap, Wish,
 };
 
-/// Used, and never called.
+/// Refers to the functions so that they count as used. They are never called.
 const _: () = {
     let _ = (settings, answers, errors, states, records, ports, requests, refusals);
 };

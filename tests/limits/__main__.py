@@ -104,7 +104,7 @@ class Clusters(ExitStack):
         self.shared: tuple[object, Nodes] | None = None
 
     def nodes(self, case: Case, engine: str) -> Nodes:
-        # A case with `is_single` may permanently change settings or members.
+        # Do not share nodes with an `is_single` case, because it may permanently change settings or members.
         kind = (case.flags, engine) if self.options.short and not case.is_single else object()
         if self.shared is None or self.shared[0] != kind:
             self.close()

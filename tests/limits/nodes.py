@@ -48,7 +48,7 @@ def probe(link: Resp, pid: int, longest: Any) -> None:
 class Nodes:
     def __init__(self, binary: str, work: Path, engines: Sequence[str], tick_ms: int, flags: Sequence[str], shards: int) -> None:
         self.binary, self.work, self.probes = binary, work, list[Any]()
-        # The database of the trials.
+        # `database` is the Redis database that the trials use.
         self.shards, self.database = shards, 0
         self.has_password = WITH_PASSWORD[0] in flags
         (work / "password").write_text(PASSWORD)

@@ -5,7 +5,8 @@ from .limit import Request
 from .trial import Trial, names
 from .wire import Command
 
-# The keys `h`, `s`, `z`, `l`, `x` and `b` exist. `<...>` is repeated, `#` in it is a new number each time, and `N` is how many times.
+# Command templates. The keys `h`, `s`, `z`, `l`, `x` and `b` exist. The part in `<...>` is repeated, `#` in that part is a new number in each
+# repetition, and `N` is the number of repetitions.
 LINES = [
     "EXISTS <#>", "TOUCH <#>", "UNLINK <#>", "MSETNX <# v>", "MSETEX N <# v> EX 1000", "BITOP OR b <#>", "BITFIELD b <INCRBY u8 # 1>",
     "PFADD p <#>", "PFCOUNT <#>", "PFMERGE p <#>", "HMGET h <#>", "HDEL h <#>", "LPUSH l <#>", "LMPOP N <#> LEFT", "SORT l BY nosort <GET #*>",

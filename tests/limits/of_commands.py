@@ -192,7 +192,7 @@ def every_database(t: Trial, size: int) -> None:
 
 
 @stated.REPLY.case("reply|answer", [RESP], slack=8 * KIB, far=4)
-# Over HTTP, a value counts twice while it is written.
+# Over HTTP, a value counts twice towards the reply limit while the response is written.
 @stated.REPLY.case("reply|answer|JSON response would exceed", [HTTP], slack=2 * MIB, far=4)
 def a_reply_of_large_values(t: Trial, size: int) -> None:
     value = b"v" * -(-size // 256)

@@ -142,7 +142,8 @@ def a_long_idempotency_key(t: Trial, size: int) -> None:
 
 def send_head(t: Trial, head: bytes) -> None:
     link = t.http()
-    # A longer head that arrives in one piece may be accepted. The limit applies to what a node buffers while it waits for the rest.
+    # A request head above the limit may be accepted if it arrives in one piece, so withhold its last byte. The limit applies to what a node buffers
+    # while it waits for the rest of the head.
     link.socket.sendall(head[:-1] if len(head) > stated.HEAD.size else head)
     link.answer()
 

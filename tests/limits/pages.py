@@ -42,7 +42,7 @@ def in_pages(limits: Sequence[Limit], read: Read) -> Iterator[str]:
             if (place.page, place.words) in covered:
                 stated, terms = rows[place.page, place.words], figures(place.terms)
                 covered[place.page, place.words].update([limit.size, *terms])
-                # A row may refer to another one, or give only the end of a range.
+                # A row of the manual's table may refer to another row instead of stating a number, or state only the end of a range.
                 is_same = not stated or (set(terms) <= set(stated) and (limit.size in stated or terms == stated))
             else:
                 lines = [line for line in read(place.page).splitlines() if place.words in line]

@@ -109,7 +109,7 @@ TXN_DEPTH = limit("txn-depth", "12", ALL, "TXN_DEPTH_MAX", row(TXN_ROW))
 LONGEST_LEASE = limit("longest-lease", "9,000,000,000", ALL, "LEASE_SECONDS_MAX", row("lease TTL"))
 SHORTEST_LEASE = limit("shortest-lease", "2", ALL, "LEASE_SECONDS_MIN", row("lease TTL", "2"))
 LEASE_KEYS = limit("lease-keys", "64 MiB", ALL, "LEASE_END_BYTES_MAX", row("size of a lease's keys and values that one revision can delete", "512"))
-# The ceiling of the smallest pool.
+# This memory limit gives the smallest buffer pool, whose ceiling is the limit for watchers.
 TINY_NODE = ["--max-memory=64mb"]
 WATCHERS = limit("watchers", "120 MiB", [HTTP, *ETCD], "", row("watchers of versioned keys", "512, 1 KiB"))
 SMALL_REQUEST = limit("etcd-small-request", "256 KiB", ETCD, "ETCD_SMALL_REQUEST_BYTES_MAX")
@@ -141,7 +141,7 @@ OTHER_CONNECTIONS = limit("other-connections", "10,000", ONLY_HTTP, "", row("con
 # Clients that wait, cache or subscribe
 
 BLOCKING_ROW, TRACKED_ROW = "memory for blocked commands such as `BLPOP`", "keys tracked for client-side caching"
-# The ceiling of an empty node's pool is twice the pool.
+# On a node without data, the buffer pool's ceiling is twice the pool's size.
 BLOCKED = limit("blocked", "256 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "512 256"))
 BLOCKING_COMMAND = limit("blocking-command", "4 MiB", ONLY_RESP, "", row("size of a blocking command", "16,000"))
 BEHIND_BLOCKED = limit("behind-blocked", "32 MiB", ONLY_RESP, "", row("data that a blocked client sends after its blocking command"))

@@ -48,7 +48,7 @@ class Member(Node):
             f"--engine={self.engine}", *(["--cache-size=16mb"] if self.engine == "disk" else []), f"--max-memory={nodes.max_memory // MIB}mb",
             *([f"--shards={nodes.shards}"] if nodes.shards else []),
             "--max-memory-policy=volatile-lru", "--snapshot-log-size=64mb", f"--backup-to={nodes.backups}", f"--backup-keep={BACKUPS_KEPT}",
-            # A season of large values evicts most keys, which retention would treat as a loss.
+            # A phase with large values evicts most keys, which backup retention would treat as data loss.
             "--backup-keep-before-loss=0s"]
         super().__init__(nodes.binary, name, self.data, *flags, port_=QUORATE_PORTS[at], env=nodes.clock.variables, inherits_env=False)
 

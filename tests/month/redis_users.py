@@ -16,7 +16,7 @@ T = TypeVar("T")
 # The approximate memory that a key with a TTL uses in addition to its value.
 KEY_BYTES = 160
 BATCH_BYTES = MIB // 4
-# The sizes of the cache's values, season by season. A short run ends before the last, which takes a debug build minutes.
+# The sizes of the cache's values in each season (a phase of the run). A short run skips the last season, which takes minutes with a debug build.
 SEASONS: list[tuple[str, Callable[[random.Random], int]]] = [
     ("small", lambda chance: chance.randint(1500, 3500)),
     ("large", lambda chance: chance.randint(20_000, 100_000)),

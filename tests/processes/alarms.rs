@@ -275,7 +275,7 @@ fn a_blocking_command_that_the_buffer_pool_refuses_raises_an_alarm() {
     let cluster = Cluster::with_flags(1, &["--max-memory", "64mb"]);
     let keys = Vec::from_iter((0..15_000).map(|key| key.to_string()));
     let pop = redis::cmd("BLPOP").arg(&keys).arg(0).get_packed_command();
-    // Each command counts almost 4 MiB, and the pool's ceiling is 120 MiB.
+    // Each command is charged almost 4 MiB, and the buffer pool's ceiling is 120 MiB.
     let mut workers = Vec::new();
     for _ in 0..40 {
         let mut worker = connect(cluster.addr(0)).unwrap();

@@ -187,7 +187,8 @@ fn concurrent_reads_of_a_large_value_fit_in_the_helm_charts_memory_headroom() {
         get.push(&["GET", "k"], &format!("${VALUE_BYTES}\r\n{value}\r\n"));
         let before = peak_memory(&mut cluster);
         let over_http = || {
-            // The last request waits until the pool has passed a gigabyte to the other clients.
+            // The last request waits for buffer memory until the node has sent a gigabyte to the
+            // other clients.
             let answer = http::request_within(LONG, &addr, "GET /v1/kv/k", &[], b"").unwrap();
             assert_eq!((answer.status, answer.body.len()), (200, VALUE_BYTES));
         };

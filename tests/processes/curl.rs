@@ -194,8 +194,8 @@ fn all_http_apis_share_keys_and_only_v1_returns_a_binary_value() {
     });
 }
 
-/// Runs the page's commands for hraftd with their own ports and processes. Then kills the first
-/// node, which is the leader, and restarts it with the same line.
+/// Runs the hraftd commands of `docs/use/http.md` in separate network and PID namespaces. Then
+/// kills the first node, which is the leader, and restarts it with the same command line.
 #[test]
 fn the_documented_hraftd_commands_start_a_working_cluster() {
     let isolated = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"];

@@ -55,8 +55,8 @@ fn diagnostic_cli_commands_cover_all_members_and_mark_an_unreachable_member() {
     for (node, command) in [(leader, &script[..]), (far, &script), (far, &read), (far, &push)] {
         let id = name(&cluster, node);
         let is_timed = |it: &Value| it["node"] == id && it["executing_us"].as_u64() > Some(0);
-        // The leader sends a script's duration to a follower on a different link than the log
-        // entry.
+        // Retry, because the leader sends a script's duration to a follower on a different
+        // connection than the script's log entry.
         until(&format!("{} on {id} is timed", command[0]), LONG, || {
             cluster.tell(node, command);
             let log = run(&["slowlog", "--addr", addr, "--output", "json"]).out;

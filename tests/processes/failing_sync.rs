@@ -168,7 +168,8 @@ fn etcd_clients_keep_their_leases_while_the_disk_of_a_follower_stalls() {
     }
 }
 
-/// The follower may have missed the removal of the password, so it must not relay the renewal.
+/// The follower may not have applied the removal of the client's password, so it must not forward
+/// the lease renewal.
 #[test]
 fn a_follower_with_a_stalled_disk_rejects_a_keepalive_whose_login_it_cannot_confirm() {
     if !is_permitted() {

@@ -30,7 +30,8 @@ const SHARDS_DISK_BYTES: u64 = 4 * (32 << 20);
 /// The number of 1 MB keys that are overwritten repeatedly. They fill a quarter of the small
 /// volume.
 const SMALL_KEYS: usize = 40;
-/// A node waits 3 s before it gives up; the rest is for a busy machine.
+/// The time limit for a rejection. A node waits 3 s before it rejects a request, and the rest is a
+/// margin for a busy machine.
 const REFUSAL_MAX: Duration = Duration::from_secs(6);
 
 pub(crate) fn can_mount() -> bool {

@@ -99,7 +99,7 @@ fn get_returns_a_json_document_with_an_etag_but_rejects_a_hash() {
     assert_eq!(ask("order", ("If-Match", etag)).status, 412);
     assert_eq!(http::get(addr, "/v1/kv/hash").unwrap().status, 409);
 
-    // The permission for GET does not extend to documents.
+    // Permission to run GET does not permit reading JSON documents over HTTP.
     let login = ("Authorization", "Bearer pw");
     cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+get", "+type"]);
     assert_eq!((ask("order", login).status, ask("hash", login).status), (409, 409));

@@ -96,7 +96,8 @@ fn a_follower_serves_no_anonymous_client_before_it_has_replayed_the_password() {
         let results = Vec::from_iter(request.iter().map(|words| command(words).exec(&mut link)));
         Ok(results.last().unwrap().as_ref().expect_err("a stranger was served").to_string())
     };
-    // Each request gets its own start, so that it is also the first request after the loading.
+    // Restart the follower for each request, so that each is the first request after the node has
+    // loaded its data.
     for request in [&[&["CONFIG", "GET", "dir"][..]][..], &[&["READONLY"], &["STRLEN", "k0"]]] {
         cluster.kill(&[follower]);
         cluster.restart(follower);

@@ -178,7 +178,8 @@ fn a_full_store_commits_a_transaction_whose_deletions_exceed_one_log_entry() {
     assert_eq!(deleted.iter().sum::<u64>(), 70_000);
 }
 
-/// A snapshot of the pieces would delay the reply, and Huey loses its jobs if the reply is late.
+/// A snapshot that contained the reply's chunks would delay the reply, and the job queue Huey loses
+/// its jobs if the reply is late.
 #[test]
 fn a_huge_script_reply_arrives_through_a_follower_and_stays_out_of_snapshots() {
     let cluster = Cluster::with_stable_leader(3, &["--snapshot-log-size", "32mb"]);

@@ -339,7 +339,8 @@ fn a_node_reports_stalled_disk_writes_and_resumes_when_they_complete() {
         (!told).then_some(()).ok_or_else(|| format!("{found:?}"))
     });
     crate::alarms::has_ended(&cluster, "disk-stalled");
-    // A write waits for the disk longer than this client waits for the reply.
+    // The failed write may have been applied, because a write waits for the disk longer than this
+    // client waits for the reply.
     let was_applied = cluster.ask::<bool>(0, &["EXISTS", &format!("key{written}")]);
     assert!(!(was_applied && matches!(failure, Outcome::NotApplied(_))), "{failure:?}");
     assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), written + 1 + usize::from(was_applied));

@@ -12,7 +12,8 @@ use crate::patience::{LONG, check_time, measured, say, until};
 use crate::sessions::Sessions;
 use crate::writer::Load;
 
-/// A node waits 3 s for a leader before it gives up; the rest is for a busy machine.
+/// The time limit for a rejection. A node waits 3 s for a leader before it rejects a request, and
+/// the rest is a margin for a busy machine.
 const REFUSAL_MAX: Duration = Duration::from_secs(6);
 
 /// Sends an HTTP request that must fail with 503 in bounded time, and returns the response body.

@@ -624,8 +624,8 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
         };
         heard_one.retain(|event| !differs(event));
         heard_two.retain(|event| !differs(event));
-        // The leader first tries a transaction that contains a script or a SORT. Its writes that
-        // change nothing are then not logged, and emit no events.
+        // The leader executes a transaction that contains a script or a SORT speculatively first.
+        // Writes in that transaction that change nothing are then not logged, and emit no events.
         let mut specs = commands.iter().filter_map(|words| quorate_api::command::lookup(&words[0]));
         let is_tried =
             commands.len() > 1 && specs.any(|it| it.flags.has(Flags::TRIED | Flags::SEEKS));

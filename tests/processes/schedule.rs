@@ -205,8 +205,8 @@ fn restore_suggests_and_retention_keeps_the_last_backup_before_a_flushall() {
     assert!(advised.stderr.is_empty(), "{advised:?}");
     assert!(String::from_utf8_lossy(&advised.stdout).contains(&good), "{advised:?}");
 
-    // The first week has a good backup on Monday. The next day with backups has a good one at
-    // 11:00.
+    // Create older backups. In the first week, only Monday's backup has the data. On 9 January,
+    // only the backup at 11:00 has the data. The other backups are empty.
     let id = listed[0]["cluster"].as_str().unwrap();
     let old = |time: &str| format!("quorate-{id}-202401{time}0000Z-1.qbk");
     let (mut stay, go) = (names(&dir), ["02T10", "09T10", "09T12"].map(old));

@@ -166,8 +166,8 @@ fn sighup_reloads_settings_and_a_later_file_edit_overrides_config_set() {
         let count = fs::read_dir(&backups).map_or(0, Iterator::count);
         if count >= 3 { Ok(()) } else { Err(format!("{count} files")) }
     });
-    // The stored limit must not apply again when the file returns to the value that it once
-    // overrode.
+    // The `max-memory` from `config set` must not apply again when the file returns to the value
+    // that `config set` had overridden.
     reload(first, "backup-to is now \"\"");
     assert_eq!(everywhere(&addr, "max-memory"), from_file("64mb", "null"));
     let info: String = ask(&mut connect(&addr).unwrap(), &["INFO", "everything"]).unwrap();

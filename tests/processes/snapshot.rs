@@ -73,8 +73,9 @@ fn a_log_of_large_values_is_truncated_by_size() {
     });
 }
 
-/// The writes are paced by the link, so the link is twice as fast on any machine. During the
-/// snapshot transfer, the test writes five times as much as the log normally retains.
+/// The test paces its writes by the link's progress, so on any machine the link is twice as fast as
+/// the writes. During the snapshot transfer, the test writes five times as much as the log normally
+/// retains.
 #[test]
 fn a_new_member_joins_on_disk_with_one_snapshot_over_a_link_twice_as_fast_as_the_writes() {
     const VALUE_BYTES: u64 = 128 * 1024;

@@ -128,7 +128,7 @@ fn take_over_without_a_cluster_secret_stops_the_old_cluster_after_a_password_cha
     assert!(cluster.terminate(standby).success());
 
     let made = json(&["recover", "--data-dir", &dir(&cluster, standby), "--take-over", "--yes"]);
-    // The old member read the file when it started.
+    // The old member keeps the old password, because it read the file when it started.
     fs::write(&file, "new").unwrap();
     cluster.restart(standby);
     assert_eq!(cluster.wait_for_end(old, LONG).code(), Some(3));

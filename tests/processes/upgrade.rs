@@ -58,7 +58,7 @@ fn a_cluster_before_0_6_0_refuses_a_rolling_upgrade_and_upgrades_by_a_full_resta
         cluster.restart(node);
     }
     cluster.wait_until_ready();
-    // The upgrade would wait for the joining node, had the old leader added it.
+    // If the old leader had added the joining node, the format upgrade would wait for that node.
     until("the format is raised", LONG, || match format(&cluster, 2) {
         CURRENT => Ok(()),
         format => Err(format!("format {format}")),

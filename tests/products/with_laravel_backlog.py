@@ -15,7 +15,7 @@ from outages import TwoFollowerStore
 
 STORE = TwoFollowerStore
 JOBS, JOB_BYTES = 100_000, 1200
-# Running all jobs would take minutes, so the others only have to be ready.
+# The number of jobs to run. Running all jobs would take minutes, so the remaining jobs only have to become ready.
 JOBS_RUN = 500
 PAGE = 5000
 

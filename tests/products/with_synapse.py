@@ -23,7 +23,7 @@ MAIN_PORT, WORKER_PORT, REPLICATION_PORT, DATABASE_PORT = 8008, 8009, 9093, 5432
 TOKENS_PER_OUTAGE = 20
 LOGIN = {"type": "m.login.password", "identifier": {"type": "m.id.user", "user": "ada"}, "password": "password"}
 UNLIMITED = {"per_second": 1000, "burst_count": 1000}
-# PostgreSQL refuses to run as root. In this user namespace, root has another ID, and keeps its files.
+# PostgreSQL refuses to run as root. In this user namespace, root appears as user 1, and still owns its files.
 UNPRIVILEGED = ["unshare", "--map-user=1", "--map-group=1"]
 
 

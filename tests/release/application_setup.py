@@ -42,7 +42,7 @@ def list_caches(log: Transcript) -> None:
 
 
 def split_namespaces(log: Transcript) -> None:
-    # A blocked command counts in every watch, so the plan does not depend on timing.
+    # A blocked command is counted in every `--watch` period, so the plan does not depend on timing.
     worker, client = log.node.resp(), log.node.resp()
     worker.send("BLPOP", "mail:wait", "report:wait", 0)
     until("the worker waits", lambda: b"blocked_clients:1" in client.must("INFO", "clients"))

@@ -94,7 +94,8 @@ fn run_steps(
         {
             step.work = StepAction::Done(tested.clone());
         }
-        // Background steps could not be stopped at the first failure.
+        // With `fail_fast`, start no background steps, because they could not be stopped at the
+        // first failure.
         if step.name == FIRST_IDLE && !options.fail_fast {
             execute::start_in_background(steps.make_contiguous());
         }

@@ -14,7 +14,8 @@ const SKIPPED_CODE: i32 = 77;
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
     variables: Vec<(String, String)>,
-    /// Variables that all commands of a run share. Printing them would bury each command.
+    /// Environment variables that all commands of a run share. They are not printed, because they
+    /// would make each command line hard to read.
     unprinted_variables: Vec<(String, String)>,
     words: Vec<String>,
 }

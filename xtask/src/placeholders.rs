@@ -1,4 +1,5 @@
-//! Replaces the words that stand for binaries, in the table of suites and in `cargo xtask run`.
+//! Replaces the placeholders `BINARY` and `RELEASED` with the paths of binaries, in the table of
+//! suites and in `cargo xtask run`.
 
 use std::io;
 
@@ -18,7 +19,8 @@ pub(crate) fn replace(word: &str) -> io::Result<String> {
     }
 }
 
-/// Returns the command `words`, after the commands that build the last release if it needs that.
+/// Returns the command line for `words`. If `words` contains `RELEASED`, the commands that build
+/// the last release come first.
 pub(crate) fn commands(words: &[&str]) -> io::Result<Vec<CommandLine>> {
     let mut commands = Vec::new();
     if words.contains(&RELEASED) {

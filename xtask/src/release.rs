@@ -24,8 +24,9 @@ pub(crate) fn is_available() -> bool {
     !needs_build() || CommandLine::new(&format!("git cat-file -e {RELEASED}")).succeeds_quietly()
 }
 
-/// The binary is built once and kept below `target`, so later calls return no commands.
-/// The upgrade measures no speed, so a debug build suffices, which compiles much faster.
+/// Returns the commands that build the last release's binary. The binary is kept below `target`, so
+/// later calls return no commands. The upgrade test measures no speed, so a debug build suffices,
+/// which compiles much faster.
 pub(crate) fn build_commands() -> Vec<CommandLine> {
     if !needs_build() {
         return Vec::new();

@@ -23,8 +23,9 @@ pub(crate) fn check() -> Outcome {
     Ok(Verdict::Failed)
 }
 
-/// The names of the crates that only `cargo run` uses. A file name contains a hash of the crate's
-/// features, profile and dependencies, so equal names mean one compilation.
+/// Returns the names of the crates that `cargo run` compiles and `cargo test` does not reuse. An
+/// artifact's file name contains a hash of the crate's features, profile and dependencies, so equal
+/// file names mean one compilation.
 fn unshared<'a>(of_run: &'a [Value], of_test: &[Value]) -> Vec<&'a str> {
     let mut names = Vec::new();
     for artifact in of_run {

@@ -8,7 +8,7 @@ use crate::optimized;
 use crate::outcome::{Outcome, Verdict};
 
 /// The options of `cargo test` that search for every planted bug, and run many seeds of every
-/// profile without one.
+/// profile without a planted bug.
 pub(crate) const PLANTED: &str = "--test planted -- --ignored --nocapture";
 
 pub(crate) fn run(options: &[&str]) -> Outcome {

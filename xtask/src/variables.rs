@@ -6,8 +6,8 @@ use std::{env, fs, thread};
 /// `.ci/run` lists the programs that it has installed here, as lines of `VARIABLE=PATH`.
 const REFERENCES: &str = "target/references/variables";
 
-/// `seed` is the seed of a full run. The caller's environment overrides the paths of programs and
-/// the number of test threads.
+/// Returns the environment variables for a CI run. `seed` is the seed of a full run. The caller's
+/// environment overrides the paths of programs and the number of test threads.
 pub(crate) fn of_run(seed: Option<u32>) -> Result<Vec<(String, String)>, Box<dyn Error>> {
     let mut variables = Vec::new();
     if fs::exists(REFERENCES)? {

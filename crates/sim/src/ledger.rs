@@ -50,7 +50,8 @@ pub enum ContainerKind {
     Stream,
     /// A list from which clients pop.
     Queue,
-    /// A sorted set from which clients pop.
+    /// A set that one command stores as a whole. The key's name ends with a token, and the whole
+    /// set represents that token.
     SortedQueue,
     /// A set that one command stores as a whole. It stands for the token at the end of its name.
     StoredSet,

@@ -284,7 +284,8 @@ fn is_replacing(member: &MemberStatus) -> bool {
 fn row(member: &MemberStatus) -> Frame {
     // A node that replaces the only voter is promoted before the old voter leaves.
     let settled = !is_replacing(member);
-    // A member is a spare only while the policy has all its voters, so no vote is missing.
+    // A member is a spare only while the member policy has all the voters that it needs, so a spare
+    // is also reported as `VOTES`.
     let may = if (member.voter && settled) || member.is_spare { VOTES } else { LEARNS };
     Frame::Array(vec![Frame::Bulk(member.id.clone()), Frame::Bulk(may.to_owned())])
 }

@@ -76,7 +76,7 @@ pub struct RunObserver {
     applied_layout: RefCell<Option<Arc<Layout>>>,
     removals: RefCell<RemovalChecker>,
     owners: RefCell<KeyOwnership>,
-    /// A parent shard that has taken back the slots of a split.
+    /// The parent shard that has resumed ownership of the slots that it had split off to a child.
     adopted: Cell<Option<ShardId>>,
     moments: RefCell<Vec<(HostId, TriggerPoint)>>,
     /// The hosts whose members have loaded a state or installed a snapshot since `take_installs`.
@@ -143,7 +143,7 @@ impl RunObserver {
         !self.moments.borrow().is_empty()
     }
 
-    /// The branches for the pairs of a leader's state and a change of role, with their counts.
+    /// Returns how often each role change occurred in each leader state, by coverage branch name.
     pub fn role_changes(&self) -> BTreeMap<String, u64> {
         self.role_changes.borrow().clone()
     }
@@ -229,7 +229,8 @@ impl RunObserver {
     }
 
     fn statuses(&self) -> Vec<(ShardId, Status)> {
-        // Skip the learners of a split, which have their parent's member list but are not in it.
+        // Skip the learners that a split has created. Their member list is that of the parent
+        // shard, and does not contain them.
         let has_own_table = |(_, it): &(ShardId, Status)| {
             it.members.is_empty() || it.members.iter().any(|row| row.node == it.node)
         };
@@ -258,8 +259,8 @@ impl RunObserver {
         self.layout.borrow().clone()
     }
 
-    /// Reports how the shards differ from the root group. After the faults, the list must become
-    /// empty.
+    /// Returns the violations in which a shard's configuration differs from the root group's. The
+    /// result must become empty after the faults have ended.
     pub fn differences(&self) -> Vec<Violation> {
         let Some(layout) = self.layout() else { return Vec::new() };
         let groups = self.groups.borrow();

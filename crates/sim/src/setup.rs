@@ -127,7 +127,8 @@ impl RunSettings {
         }
     }
 
-    /// The cluster of `seed`: the number of nodes, the sizes, and how its clients read.
+    /// Derives the settings of a run from `seed`, including the number of nodes, the log
+    /// thresholds, the clients' read consistency, and whether the cluster has shards or grows.
     pub fn drawn(seed: u64, boot: Rc<BootFn>) -> Self {
         let has_shards = seed >= SHARDS_SEEDS_FROM && Random::new(seed, "has shards").one_in(3);
         let drawn = Self::without_shards(seed, boot);

@@ -12,8 +12,8 @@ use quorate_node::{Config, Secret};
 use crate::client::swarm::{CommandFamily, EnabledFamilies};
 use crate::world::Random;
 
-/// The worker threads whose jobs keep a speculative execution, a long entry, a staged write or a
-/// read in progress.
+/// The worker threads that a seed may slow down. Delaying their jobs prolongs a speculative
+/// execution, a long entry, a staged write or a read.
 const SLOW_LANES: &[&str] = &[
     "scripts",
     "script-reads",

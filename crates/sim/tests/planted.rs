@@ -193,11 +193,13 @@ const fn place(bug: PlantedBug) -> BugSearch {
         PlantedBug::LogCutTooEarly => BugSearch::new("cut", 150, &["whole"]),
         // An unsynced write is lost only if the power fails on a majority before the sync.
         PlantedBug::ReplyBeforeFsync => BugSearch::new("power", 60, CLIENTS),
-        // The leader must hold a draft or run a trial, which registers and counters never cause.
+        // The leader must have an unproposed entry or a speculative execution in progress. Commands
+        // on registers and counters never cause either.
         PlantedBug::DeposedLeaderForwardsFirst => {
             BugSearch { families: None, properties: &["honest", "once", "order"], ..everywhere }
         }
-        // A stale length of a log contradicts the order of the log's elements.
+        // The bug returns a stale length for an append-only list, which contradicts the order of
+        // the list's elements.
         PlantedBug::RehearsalSkipsBarrier => BugSearch { properties: &["order"], ..scripts },
         PlantedBug::GapIgnored => BugSearch { properties: &["delivered"], ..pubsub },
         PlantedBug::RollbackKeepsMessages => BugSearch { properties: &["once"], ..pubsub },
@@ -215,8 +217,9 @@ const fn place(bug: PlantedBug) -> BugSearch {
     }
 }
 
-/// Runs the seeds of `place` and calls `hear` for each that violates one of its properties, or any
-/// property if the list is empty. Stops at the first such seed unless `all` is set.
+/// Runs the seeds of the search `place`, and calls `hear` for each seed that violates one of
+/// `place.properties`, or any property if that list is empty. Stops at the first violating seed
+/// unless `all` is set.
 fn search(
     planted: Option<PlantedBug>,
     place: BugSearch,

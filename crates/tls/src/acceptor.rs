@@ -57,7 +57,8 @@ impl Acceptor {
         locked(&self.current).1.clone()
     }
 
-    /// Counts a refused client. Returns the number since the last warning if a new one is due.
+    /// Counts a refused client. If a new warning is due, returns the number of refusals since the
+    /// last warning.
     pub(crate) fn refused(&self) -> Option<u64> {
         self.refused.due(self.clock.now())
     }

@@ -136,8 +136,8 @@ fn server_name(name: &str) -> io::Result<ServerName<'static>> {
 
 fn of_this_machine() -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
-    // A machine's list often has some CAs in a form that is no longer valid. They are
-    // ignored.
+    // The host's trust store often contains some CA certificates that cannot be parsed. Ignore
+    // those certificates.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() { Err(TlsError::NoAuthorities) } else { Ok(roots) }
 }

@@ -56,7 +56,8 @@ impl RevokedCerts {
     pub(crate) fn distrust(&mut self, trusted: &[CertificateDer<'_>], trust: &TrustStore) {
         self.algorithms = trust.algorithms;
         let all = trusted.iter().filter_map(|der| CertFields::parse(der));
-        // A root may share its serial number with a certificate that it has signed.
+        // Skip root CAs, because a root CA may have the same serial number as a revoked certificate
+        // that it has signed.
         let mut left: Vec<_> = all.filter(|it| it.subject != it.issuer).collect();
         while let Some(at) = left.iter().position(|it| self.has(it)) {
             let CertFields { subject, key, .. } = left.swap_remove(at);

@@ -29,7 +29,7 @@ HEADLESS = f"{NAME}-headless.{DOMAIN}"
 STATEFUL_SET = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{NAME}"
 MONITORS = f"/apis/monitoring.coreos.com/v1/namespaces/{NAMESPACE}/servicemonitors"
 POD = [f"{NAME}-{ordinal}" for ordinal in range(5)]
-# A value, and a part of the message that refuses it.
+# Invalid Helm values, each with a part of the error message that rejects it.
 BAD_VALUES = {
     "image=": "image is required",
     "replicas=1": "replicas",
@@ -88,7 +88,7 @@ class Release:
         self.values: dict[str, Any] = {"image": "localhost/quorate"}
         self.cluster = ""
         self.application: Application
-        # The names that the manual asks for.
+        # The certificate has the host names that the manual requires.
         certify(api.work / "tls", f"DNS:{SERVICE},DNS:*.{HEADLESS}")
 
     def upgrade(self, *flags: str, refusal: str = "", **values: Any) -> str:
@@ -378,7 +378,7 @@ def rolling_upgrade(release: Release) -> None:
     api, before = release.api, release.uids()
     files = {"tls.crt": "tls.crt", "tls.key": "tls.key", "ca.crt": "tls-ca.crt"}
     api.call("POST", SECRETS, {"metadata": {"name": "tls"}, "data": encoded({key: (api.work / file).read_text() for key, file in files.items()})})
-    # Only the kind's name: the fields are not checked.
+    # Define only the name of the ServiceMonitor resource kind. Its fields are not validated.
     version = {"name": "v1", "served": True, "storage": True}
     version["schema"] = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     names = {"kind": "ServiceMonitor", "plural": "servicemonitors"}
@@ -455,7 +455,7 @@ def reinstallation(release: Release) -> None:
 def lost_majority(release: Release) -> None:
     """the first three volumes are lost: nothing is served until `quorate recover` has run"""
     kubelet, application = release.kubelet, release.application
-    # Later writes need not have reached the survivor.
+    # Only the writes so far must survive, because later writes may not have reached the surviving pod.
     kept = list(application.acknowledged)
     kubelet.lose_volumes(*POD[:3])
     release.until("the empty pods run", lambda: len(kubelet.pods) == 5 and all(pod.is_started for pod in kubelet.pods.values()))
@@ -516,7 +516,7 @@ def main(work: Path, binary: Path, helm: str, apiserver: str, controllers: str) 
     # The pods' user must be able to read what is made here.
     os.umask(0o022)
     work.chmod(0o711)
-    # Without an address of its own, a bridge takes that of a pod, and changes it when the pod goes.
+    # Set a MAC address. Otherwise the bridge uses a pod's MAC address, and changes it when that pod is deleted.
     bridge = "link add name pods address 02:00:00:00:00:01 type bridge"
     for command in ("link set lo up", bridge, "address add 10.244.0.1/24 dev pods", "link set pods up"):
         subprocess.run(["ip", *command.split()], check=True)

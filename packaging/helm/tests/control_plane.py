@@ -126,7 +126,7 @@ class ControlPlane:
 
     def helm(self, *arguments: str, refusal: str = "") -> str:
         """Helm must succeed, or else fail with the text `refusal`."""
-        # None of the user's variables: they could name a real cluster.
+        # Do not inherit the user's environment variables, because they could point to a real cluster.
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.work), "KUBECONFIG": str(self.kubeconfig), **GO_SETTINGS}
         done = subprocess.run([self.helm_program, *arguments], env=environment, capture_output=True, text=True, timeout=DEADLINE_SECONDS)
         is_expected = done.returncode != 0 and refusal in done.stderr if refusal else done.returncode == 0

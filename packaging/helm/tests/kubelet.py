@@ -25,11 +25,11 @@ T = TypeVar("T")
 MACHINE = "machine"
 IMAGE_USER = 65532
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
-# What the binary needs of an image.
+# The host directories that replace a container image, because they hold the binary's shared libraries.
 LIBRARIES = [path for path in ("/usr", "/lib", "/lib64") if os.path.exists(path)]
-# A user namespace has no other user than root.
+# False in a user namespace that maps only root, where pods cannot run as another user.
 HAS_USERS = int(Path("/proc/self/uid_map").read_text().split()[2]) > 1
-# For a pod that is ready. Others are probed at every turn.
+# The probe interval of a ready pod. Other pods are probed in every iteration of the sync loop.
 PROBE_SECONDS = 0.5
 
 
@@ -104,7 +104,7 @@ class Kubelet:
     def __init__(self, api: ControlPlane, binary: Path) -> None:
         self.api, self.work = api, api.work
         self.pods: dict[str, Pod] = {}
-        # The addresses of each name. That of a Service with a cluster IP has those to which kube-proxy would forward.
+        # The IP addresses of each DNS name. The name of a Service with a cluster IP has the pod addresses to which kube-proxy would forward.
         self.names: dict[str, list[str]] = {}
         # Pods that stay pending, as if their machines were away.
         self.held: set[str] = set()
@@ -129,7 +129,7 @@ class Kubelet:
             try:
                 self.sync_pod(pod)
             except Refused as refusal:
-                # A controller was faster. The next turn sees what it has done.
+                # A controller has changed or deleted the pod first. The next sync sees that change.
                 if refusal.status not in (404, 409):
                     raise
         self.publish_names()
@@ -169,7 +169,7 @@ class Kubelet:
         if pod.is_ready and time.monotonic() < pod.probed_at + PROBE_SECONDS:
             return
         pod.probed_at = time.monotonic()
-        # Nothing answers for an address before the pod has it, and a probe would wait.
+        # Probe only after the pod has logged something. Until the pod has its IP address, a probe would wait for a timeout.
         pod.is_started = pod.is_started or (pod.log.stat().st_size > 0 and pod.probe("startupProbe") == 200)
         is_running = pod.is_started and pod.process.poll() is None
         if is_running and pod.name not in self.may_end:
@@ -257,7 +257,7 @@ class Kubelet:
             return None
         directory = self.work / "volumes" / metadata["uid"]
         if not directory.exists():
-            # As on a new ext4.
+            # A new ext4 volume contains this directory.
             (directory / "lost+found").mkdir(0o700, parents=True)
             give(directory, group, 0o2775)
         return directory

@@ -18,7 +18,7 @@ def hang():
 
 
 if sys.argv[1] == "count":
-    # Counting the started jobs moves the abandoned ones to the failed jobs, so they come first.
+    # Count the started jobs first, because counting them moves the abandoned jobs to the failed jobs.
     states = ["started", "deferred", "scheduled", "finished", "failed", "canceled"]
     counts = {state: getattr(queue, f"{state}_job_registry").count for state in states}
     print(json.dumps({queue.name: {**counts, "queued": queue.count}}))

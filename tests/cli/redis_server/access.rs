@@ -10,7 +10,8 @@ use crate::process::{Node, TestDir, ask, run, until};
 #[test]
 fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
     let service = Service::new();
-    // The hidden arguments must survive the restart after an import.
+    // The server hides the password in its command line, and must still know the password when it
+    // restarts after an import.
     service.write_increments(1);
     let node = service.start("--requirepass hunter2 --appendonly yes");
     for command in ["GET k", "SAVE", "BGSAVE", "LASTSAVE", "SHUTDOWN"] {
@@ -220,7 +221,8 @@ fn auth_during_startup_succeeds_and_the_connection_stays_authenticated() {
     assert_eq!(node.process.terminate(), Some(0));
 
     let mut node = service.spawn(&mut service.command("--requirepass p"));
-    // The start's check of the port can accept a connection, and then reset it.
+    // At startup, the server checks the port with a temporary listener, which can accept a
+    // connection and then reset it.
     let mut early = until("the first login", || {
         let mut early = BufReader::new(TcpStream::connect(&service.addr).ok()?);
         early.get_mut().write_all(b"AUTH p\r\n").ok()?;

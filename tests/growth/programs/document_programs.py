@@ -25,7 +25,7 @@ VECTORS = {"kitten": [0.96, 0.28, 0.0], "cat": [1.0, 0.0, 0.0], "dog": [0.6, 0.8
 
 class FixedEmbeddings(Embeddings):
     def embed_query(self, text: str) -> list[float]:
-        # The packages embed a text of their own to determine the dimension.
+        # The packages embed a sample text that is not in VECTORS, to determine the vector dimension.
         return VECTORS.get(text, [-1.0, 0.0, 0.0])
 
     def embed_documents(self, texts: list[str]) -> list[list[float]]:

@@ -67,7 +67,7 @@ def run_django(_role):
         pages = {key: hashlib.shake_128(f"{key} {job}".encode()).digest(8000) for key in keys}
         cache.set_many(pages)
         found = cache.get_many(keys)
-        # Even a new page may be evicted, but not all of them.
+        # Some of the pages that were just written may have been evicted, but not all of them.
         assert found and found.items() <= pages.items(), "get_many does not return what set_many has written"
         cache.delete_many(keys[:3])
         assert not cache.get_many(keys[:3]), "delete_many has left a page"

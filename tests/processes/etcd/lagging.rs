@@ -30,7 +30,7 @@ fn a_lagging_follower_logs_in_a_new_user_and_answers_logins_without_a_majority()
     let mut cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let addr = cluster.addr(followers[0]).to_owned();
-    // With an existing user, the follower does not ignore unknown tokens.
+    // Create a user first, because a follower without any user ignores unknown tokens.
     cluster.tell(followers[0], &["ACL", "SETUSER", "bob", "on", ">other", "+get"]);
     cluster.pause(followers[0]);
     // The follower needs several event loop iterations for this value, and reads the login requests

@@ -243,7 +243,8 @@ fn puts_that_wait_for_memory_block_neither_small_calls_nor_each_other() {
             put(&client, "k", "v").await.unwrap();
         }
         assert!(puts.try_join_next().is_none(), "a put has not waited for memory");
-        // Cancelling the last occupant frees only the overdraft, so the puts pass one at a time.
+        // Cancelling the last call of `occupy_pool` frees only the pool's overdraft, so the puts
+        // get memory one at a time.
         occupants.pop();
         while let Some(result) = puts.join_next().await {
             result.unwrap().unwrap();

@@ -61,7 +61,8 @@ impl Scenario {
                 survived(walk, &[FailpointRun::wait_until_it_serves, |walk| walk.write_some(3)])
             }
             Self::Restart | Self::LargeRestart => {
-                // Write this load in the run before the one in which the failpoint is armed.
+                // Write the data in a separate run of the node, before the run in which the
+                // failpoint is armed.
                 walk.arm_nothing();
                 walk.restart_now();
                 let bytes = if self == Self::Restart { 0 } else { LARGE_BYTES };

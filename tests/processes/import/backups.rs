@@ -38,7 +38,7 @@ pub(crate) fn add(cluster: &Cluster, command: &str, count: usize, words: impl Fn
     }
 }
 
-/// Creates a list that spans many import blocks, with the marker after the second block.
+/// Creates a list that spans many import blocks. The element `MARK` comes after the second block.
 fn add_long_list(cluster: &Cluster) {
     let element = |n: usize| if n == 20_000 { MARK.to_owned() } else { n.to_string() };
     add(cluster, "RPUSH long", 60_000, element);

@@ -93,7 +93,8 @@ fn an_unsupported_data_command_fails_the_check_but_not_the_import() {
 fn check_lists_the_information_that_it_could_not_get_from_the_source() {
     let Some(program) = servers::newest() else { return };
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
-    // Later, SAVE could fail because the process that wrote a replica's snapshot still exists.
+    // Save first, because SAVE could fail later while the child process that wrote a replica's
+    // snapshot still exists.
     let file = primary.save();
     let replica = replica_of(&primary, &program, &[]);
     primary.tell("ACL SETUSER mover on >secret +psync +replconf +info");

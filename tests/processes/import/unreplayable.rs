@@ -42,7 +42,8 @@ fn a_write_that_cannot_be_replayed_is_copied_and_a_resumed_import_repeats_nothin
             Import::start(&cluster, &args).caught_up()
         };
         let import = while_doing(|| write_more(&redis), resume);
-        // The source counts this key during the pause, but does not dump it.
+        // This key has expired but is not removed, so during the pause the source includes it in
+        // its key count but does not dump it.
         redis.tell("DEBUG SET-ACTIVE-EXPIRE 0; SET brief 1 PX 1");
         import.cut_over().succeeds();
         assert_equal(&[&redis.addr], cluster.addr(0));

@@ -224,7 +224,8 @@ impl Operator {
         let removed = self.seen.iter().rfind(|it| !place.join(it.to_string()).exists()).cloned();
         self.seen.extend(names(place).iter().filter_map(|name| Name::parse(name)));
         if let Some((removed, newest)) = removed.zip(self.seen.last()) {
-            // Retention also runs just before a backup, whose file does not exist yet.
+            // Compare with the current time, because retention also runs just before a backup,
+            // whose file does not exist yet.
             let now_ms = quorate::env::real::env().clock.wall_ms().max(newest.at_ms);
             assert!(removed.at_ms + KEPT_MS <= now_ms, "{removed} is gone; the newest is {newest}");
         }

@@ -201,7 +201,8 @@ fn backup_create_writes_no_plain_file_beside_encrypted_backups_even_damaged_ones
     }
     assert_eq!(names(&dir).len(), 2);
     quorate::done(&create(&named));
-    // A restore changes the cluster ID, so the backups of another cluster count too.
+    // An unencrypted backup is refused even if the encrypted backups in the location belong to
+    // another cluster, because a restore changes the cluster ID.
     let plain = quorate::run(&["backup", "create", &place, "--addr", other.addr(0)]);
     assert!(plain.err.contains("are encrypted; pass --backup-key-file"), "{plain:?}");
 }

@@ -11,7 +11,8 @@ use crate::cluster::{Cluster, JoinMode};
 use crate::import::servers::text;
 use crate::patience::{LONG, until};
 
-/// Waits for three more backups, so that retention has run after a backup that began later.
+/// Waits for three more backups, so that retention has run after a backup that began after this
+/// call.
 fn wait_for_retention(cluster: &Cluster) {
     for _ in 0..3 {
         let before = shown(cluster, 0, "a backup", |it| it["last"].is_object())["last"].take();
@@ -51,7 +52,8 @@ fn retention_is_suspended_while_a_cluster_and_its_clone_share_a_backup_location(
     let dir = tempfile::tempdir().unwrap();
     let place = text(dir.path());
     let flags = ["--backup-to", &place, "--backup-every", "1s", "--archive-every", "1s"];
-    // The clone's backups lack a key, which would count as a loss and protect the backup before.
+    // The clone's backups are missing a key. Retention would treat that as data loss, and keep the
+    // preceding backup.
     let flags = [flags.as_slice(), &["--backup-keep-before-loss", "0s"]].concat();
     let mut original = Cluster::with_flags(1, &[&flags[..], &["--backup-keep", "4"]].concat());
     let mut clone = Cluster::empty(&[&flags[..], &["--backup-keep", "1"]].concat());

@@ -189,7 +189,7 @@ fn write_only_credentials_add_no_plain_backup_beside_backups_that_they_cannot_re
     }
     assert_eq!(names(&server.objects()).len(), 4);
 
-    // A policy for only one object also denies the listing of the other backups.
+    // An S3 access policy that permits only one object also denies listing the other backups.
     faults.lock().unwrap().extend([("quorate-", denied); 100]);
     let created = create("c", &[]);
     assert_eq!(created.code, Some(0), "{created:?}");

@@ -157,7 +157,8 @@ impl Operator {
         if self.member_count() == 3 {
             self.join();
         }
-        // The member must not be the only one that knows a value.
+        // Wait until all members have the settings, so that the removed member is not the only one
+        // that knows a value.
         self.check_settings();
         self.begin_absence();
         let name = self.cluster.recipe(self.absent.take().unwrap()).name.clone();

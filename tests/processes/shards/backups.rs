@@ -211,7 +211,8 @@ fn a_flush_and_a_deletion_are_undone_in_all_shards_although_most_of_them_are_idl
     let deletion = &log(&source, &["--key", "foo", "--command", "del"])[0];
     assert!(flushes.len() >= 4 && flushes.is_sorted_by_key(|[_, time]| time), "{flushes:?}");
     assert!(deletion[0].starts_with("3:"), "{deletion:?}");
-    // Additional entries mean that a flush with an unknown outcome was retried.
+    // There is one entry per shard. More than four mean that a flush with an unknown outcome was
+    // retried.
     let flush = if flushes.len() == 4 { &flushes[3] } else { &flushes[0] };
     for (target, engine, expected) in [
         (["--before", &flush[0]], ON_DISK, ["3", "3", "3", "3"]),

@@ -150,7 +150,7 @@ fn an_endless_script_blocks_only_its_own_shard_and_can_be_killed() {
     let endless = std::thread::spawn(move || {
         let script = command(&["EVAL", "while true do end", "1", "d"]);
         let errors = std::iter::repeat_with(|| script.exec(&mut connection).unwrap_err());
-        // A change of the leader or a limit may end the script before the test has seen enough.
+        // Restart the script if a leader change or a limit ends it before the test has finished.
         let mut errors = errors.skip_while(|_| is_ending.try_recv() == Err(TryRecvError::Empty));
         let is_early = |code: &str| matches!(code, "TRYAGAIN" | "CLUSTERDOWN" | "OVERLOADED");
         errors.find(|error| !error.code().is_some_and(is_early)).unwrap().to_string()

@@ -105,7 +105,7 @@ fn after_a_split_an_open_connection_moves_to_a_front_thread_and_reaches_all_shar
         move_to_front(addr, &mut client);
         expect(&mut client, "INCR a; SELECT 0; GET a; INCR jobs:a", "4; OK; nil; 2");
 
-        // The front thread's router must follow this split with a blocked command.
+        // The front thread's router must handle this split while one of its commands is blocked.
         client.send("BLMOVE jobs:waiting jobs:active LEFT LEFT 0");
         done(&["shard", "split", "--prefix", "jobs:", "--watch", "1s", "--addr", addr]);
         cluster.tell(0, &["RPUSH", "jobs:waiting", "job"]);

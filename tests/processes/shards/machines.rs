@@ -68,7 +68,7 @@ fn machines_that_are_killed_while_they_bootstrap_make_each_shard_once() {
     let mut cluster = planned(&[]);
     (0..3).for_each(|node| cluster.restart(node));
     for (node, moment) in ["agreeing to bootstrap", "bootstrapped a cluster"].iter().enumerate() {
-        // The other nodes may add a node before that node reaches this step itself.
+        // A node may be added by the other nodes before it reaches this bootstrap step itself.
         until(moment, LONG, || {
             let log = cluster.log_text(node);
             let is_there = log.contains(moment) || log.contains("added to the cluster");

@@ -75,7 +75,7 @@ fn a_split_between_the_keys_of_a_blocked_blpop_is_refused() {
 fn under_low_load_shard_plan_proposes_a_split_only_with_the_all_flag() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
-    // A blocked command counts once in every watch.
+    // A blocked command is counted once in every `--watch` period, however short that period is.
     let mut worker = connect(addr).unwrap();
     let pop = command(&["BLPOP", "bull:mail:wait", "bull:mail:marker", "0"]).get_packed_command();
     worker.send_packed_command(&pop).unwrap();

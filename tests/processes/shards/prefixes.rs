@@ -17,7 +17,8 @@ fn databases_and_prefixes_get_their_own_shards_and_other_keys_stay_together() {
     assert!(preview.contains("The keys of database 3 move"), "{preview}");
     assert!(done(&at("shard list")).contains("no shards"));
     assert_eq!(json(&at("shard split --database 3 --watch 1s"))["shard"], 2);
-    // A repeated command has no reason to watch the traffic for the default minute.
+    // Repeating a finished split must not observe the traffic, which takes a minute without
+    // `--watch`.
     assert_eq!(json(&at("shard split --database 3"))["shard"], 2);
     assert_eq!(json(&at("shard grow 2 --prefix cache: --watch 1s"))["shards"], 2);
     assert!(refused(&at("shard split --prefix cache:a")).contains("already spread"));
@@ -105,7 +106,7 @@ fn the_prefix_flag_previews_matching_keys_and_rejects_a_mistaken_glob_pattern() 
         let is_shown = ended.out.contains(expected) || ended.err.contains(expected);
         assert!(ended.code == Some(0) && is_shown, "{line}: {ended:?}");
     }
-    // Taken literally, the pattern would divide this index.
+    // As a literal prefix, `bull:*` would divide the keys of this index.
     tell(&cluster, "FT.CREATE jobs PREFIX 1 bull: SCHEMA name TAG");
     for line in [
         "shard split --prefix bull:* --yes",
@@ -117,7 +118,8 @@ fn the_prefix_flag_previews_matching_keys_and_rejects_a_mistaken_glob_pattern() 
         let ended = run(&at(line));
         assert!(ended.code == Some(2) && ended.err.contains("not a pattern"), "{line}: {ended:?}");
     }
-    // An entry that exists can be repeated and removed, even if it selects no key.
+    // A prefix that is already in the cache list can be added again and removed, even if it matches
+    // no key.
     cluster.tell(0, &["DEL", "star*1"]);
     done(&at("cache add --prefix star*"));
     done(&at("cache remove --prefix star* --yes"));

@@ -45,8 +45,8 @@ pub(super) const ON_WIRES: &[Fault] = &[
 ];
 pub(super) const OF_CLOCKS: &[Fault] = &[Fault::ClockJump, Fault::ClockDrift];
 pub(super) const OF_DISKS: &[Fault] = &[Fault::SlowSync, Fault::FailSync];
-/// The membership operations. An operator runs one at a time, so most draws find the operators
-/// busy.
+/// The membership operations. Each operator runs one operation at a time, so most of the times that
+/// one is drawn, no operator is free.
 pub(super) const OF_MEMBERS: &[Fault] = &[
     Fault::AddNode,
     Fault::RemoveNode,

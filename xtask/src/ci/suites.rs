@@ -15,7 +15,7 @@ use crate::{
 
 /// The suite that runs the README's test command.
 pub(super) const TEST: &str = "test";
-/// The row that makes the optimized build.
+/// The suite that makes the optimized build.
 pub(super) const BUILD: &str = "build";
 /// From this suite of the full run on, real nodes mostly wait and leave the cores idle.
 pub(super) const FIRST_IDLE: &str = "processes-long";
@@ -31,7 +31,7 @@ const FRESH_SEEDS: u64 = 30;
 const LONG_FORM: &str = "QUORATE_TEST_ALL";
 
 /// A `test` runs programs of the optimized build, whereas a `check` does not. Commands may contain
-/// the words of [`crate::placeholders`].
+/// the placeholders for binaries from [`crate::placeholders`].
 #[rustfmt::skip]
 pub(super) const SUITES: &[Suite] = &[
     // The fast checks come first.
@@ -80,7 +80,7 @@ pub(super) const SUITES: &[Suite] = &[
     ])).requires(&[needs::CPP_COMPILER]),
     check("doc", Full, Lines(&["cargo doc --workspace --no-deps"]))
         .variable("RUSTDOCFLAGS", "-D warnings"),
-    // An application that embeds a node gets none of the workspace's profiles.
+    // An application that embeds a node is built without the workspace's cargo profiles.
     check("dependent", Full, Lines(&["tests/dependent/run"])),
 
     test("sim-unit", Full, OptimizedTest("--no-fail-fast --lib --bin quorate-sim")),
@@ -109,7 +109,8 @@ pub(super) const SUITES: &[Suite] = &[
     test("access", Full, Lines(&["tests/access/run BINARY"])).requires(&[needs::PYTHON]),
     test("guides", Full, Lines(&["tests/guides/run BINARY"])),
     test("browser", Full, Lines(&["tests/browser/run"])),
-    // The other clients need programs that few machines have, and run in `etcd-clients`.
+    // The other etcd clients need programs that few machines have, and run in the suite
+    // `etcd-clients`.
     test("etcd", Full, Lines(&["tests/etcd/run --only etcdctl,random_requests"])),
     test("month", Full, Lines(&["tests/month/run --jumps 8 --max-memory 64"])),
     test("bench", Full, Lines(&[

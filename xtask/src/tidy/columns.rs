@@ -7,7 +7,7 @@ use super::tree::{Tree, extension};
 
 const COLUMNS_MAX: usize = 100;
 
-/// Tables of commands, with one row per line.
+/// The paths that are exempt, because they contain tables of commands with one row per line.
 const TABLES: &[&str] = &["crates/api/src/command/", "crates/resp/src/documentation.rs"];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {

@@ -37,7 +37,8 @@ fn rows(tree: &Tree) -> Vec<CommandRow<'_>> {
     let mut rows = Vec::new();
     for (path, text) in files {
         for (start, constructor) in CONSTRUCTORS.iter().flat_map(|it| text.match_indices(it)) {
-            // `Spec::new(Id::Get, "GET", ...)`: the number in the log, then the name.
+            // In `Spec::new(Id::Get, "GET", ...)`, the first argument is the command's ID in the
+            // Raft log, and the second is its name.
             let (before, behind) = text.split_at(start);
             let mut arguments =
                 behind.trim_start_matches(constructor).splitn(3, ',').map(str::trim);

@@ -4,8 +4,8 @@
 use super::finding::Finding;
 use super::tree::Tree;
 
-/// True for crates whose messages are for programs as well as for operators. Texts that describe
-/// the binary may name flags.
+/// Returns true if `path` is library code, whose messages can reach applications that embed a node
+/// as well as operators. Texts that describe the binary may name flags.
 fn is_below_the_binary(path: &str) -> bool {
     let is_code = path.starts_with("src/")
         || path.split_once("/src/").is_some_and(|(dir, _)| dir.starts_with("crates/"));

@@ -164,7 +164,7 @@ fn closing_run(text: &str, mark: &str) -> Option<usize> {
     }
 }
 
-/// The text up to the parenthesis that closes an earlier one.
+/// Returns `text` up to its first unmatched closing parenthesis.
 fn up_to_closing(text: &str) -> Option<&str> {
     let mut depth = 0;
     for (index, c) in text.char_indices() {

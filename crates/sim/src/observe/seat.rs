@@ -30,8 +30,8 @@ use crate::world::rng::fold;
 
 const CONTENT_EVERY: u64 = 16;
 const LARGE_CONTENT_EVERY: u64 = 256;
-/// A member that lags its group by more than this many entries is only replaying a step, which then
-/// triggers no fault.
+/// A split or move step can trigger a fault only on a member that lags its group by at most this
+/// many entries. A member that lags further is only replaying an old step.
 const LAG_MAX: u64 = 8;
 
 /// Passes one member's events to the checks. It records the host, because checks identify members
@@ -109,7 +109,8 @@ impl MemberObserver {
     fn check_in(&self, group: ShardId, check: impl FnOnce(&mut GroupChecks) -> Option<Violation>) {
         let groups = &mut *self.watch.groups.borrow_mut();
         let checks = groups.entry(group).or_default();
-        // After this fault, the final reads check instead that all nodes agree again.
+        // After an injected memory corruption, the members' states may diverge. The final reads
+        // then check that all nodes agree again.
         checks.machines.may_diverge = self.watch.memory.was_corrupted();
         let Some(mut violation) = check(checks) else { return };
         if self.group.is_some() {
@@ -179,8 +180,8 @@ impl GroupObserver for MemberObserver {
     }
 
     fn appended(&self, _: NodeId, entry: AppendedEntry) {
-        // Until then, the entry may belong to any ancestor shard, and is compared only when
-        // applied.
+        // While the member's state belongs to an ancestor shard, the entry may belong to any
+        // ancestor. Such an entry is compared only when it is applied.
         if self.has_own_state() {
             self.check(|checks| checks.logs.appended(entry));
         }

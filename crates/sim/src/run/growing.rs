@@ -11,7 +11,8 @@ use crate::client::operator::Request;
 use crate::growth::{self, GrowthMode, NextAction};
 use crate::setup::RunSettings;
 
-/// Several times what the probe takes to connect and to read a key through a link.
+/// The time that the probe gets per key. It is several times what the probe needs to connect and to
+/// read a key through a link.
 const PER_KEY: Duration = Duration::from_millis(30);
 
 impl Run<'_> {

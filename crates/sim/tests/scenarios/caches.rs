@@ -55,7 +55,8 @@ struct Observations {
 }
 
 impl Observations {
-    /// A key that may be in one transaction with `key`.
+    /// Returns a key called `name` that may be in one transaction with `key`. In a sharded cluster,
+    /// it uses `key` as its hash tag.
     fn beside(&self, key: &str, name: &str) -> String {
         if self.has_shards { format!("{{{key}}}{name}") } else { name.to_owned() }
     }

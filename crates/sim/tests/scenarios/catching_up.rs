@@ -83,8 +83,8 @@ fn recovers(sim: &mut Sim) {
     });
 }
 
-/// The leader takes several newer snapshots or flushes meanwhile. Sending a snapshot takes 16
-/// seconds, and so does sending the log after it.
+/// The leader takes several newer snapshots, or flushes its engine, while the members join. Sending
+/// a snapshot takes 16 seconds, and so does sending the log entries that follow the snapshot.
 #[test]
 fn two_members_join_with_one_snapshot_each_over_links_twice_as_fast_as_the_writes() {
     for engine in ENGINES {

@@ -133,7 +133,8 @@ fn after_a_clock_step_absolute_times_follow_the_clock_and_existing_ttls_are_kept
     ]) {
         let mut sim = Sim::new(seed, nodes);
         assert_eq!(sim.ask(nodes, &["SET", "old", "v", "EX", "3600"]).0, ok());
-        // The offset must be recorded although `default` has a record.
+        // The wall clock offset must be recorded even if the ACL user `default` has a stored
+        // record.
         assert_eq!(sim.ask(nodes, &["ACL", "SETUSER", "default", "-debug"]).0, ok());
         sim.run_for(Duration::from_secs(1));
         by_script(&mut sim, nodes, "redis.call('TIME')[1] .. redis.call('INCR', 'n')");

@@ -129,7 +129,8 @@ async fn work(env: Env, addr: String, worker: (u64, u64), run: Rc<SharedState>) 
                 env.clock.sleep(Duration::from_millis(env.rng.below(60))).await;
             }
             Some(Frame::Nil) => {}
-            // An error never excuses a loss.
+            // The worker does not record the error, because an error reply never justifies a lost
+            // element.
             Some(Frame::Error(_)) => env.clock.sleep(SECOND / 10).await,
             Some(other) => panic!("{other:?}"),
             None => {
@@ -196,8 +197,9 @@ fn inject(sim: &mut Sim, run: &SharedState, hits_leader: bool) {
         }
         Fault::Killed | Fault::SilentDeath | Fault::Growth => {
             for (_, sent_at) in run.pops.borrow().range((victim, 0)..(victim + 1, 0)) {
-                // The node's last pop or confirmation waits for the leader's next entry, as a push
-                // does, and for one unanswered probe. Later pushes can join that entry.
+                // The victim's last pop or confirmation of a blocked client waits for the leader's
+                // next entry, as a push does, and for one unanswered probe. Later pushes can join
+                // that entry.
                 let processed_at = sim.world.now() + run.slowest_push.get() + PROBE_WAIT;
                 let death = processed_at.max(*sent_at + COMMIT_TIME_MAX);
                 run.queues.borrow_mut().interrupted_at.push(death);

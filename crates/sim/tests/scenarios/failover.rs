@@ -119,7 +119,8 @@ fn an_isolated_follower_keeps_a_blpop_client_connected_until_it_gets_its_element
     assert_eq!(sim.ask(leader, &["RPUSH", "q", "job"]).0, Frame::Int(1));
     // This is longer than a node waits for a leader to confirm the end of a wait.
     sim.run_for(Duration::from_secs(40));
-    // The leader could not confirm the worker, but the worker's node cannot know that.
+    // The leader could not confirm that the worker is still connected, so it has popped nothing.
+    // The worker's node cannot know that.
     assert_eq!(sim.ask(leader, &["LLEN", "q"]).0, Frame::Int(1));
     assert!(sim.status(follower).is_cut_off && !worker.is_closed.get());
     sim.world.wire().heal_all();

@@ -44,7 +44,8 @@ async fn move_back_and_forth(env: &Env, addr: &str) {
     let mut stream = env.net.connect(addr).await.unwrap();
     // A connection moves only after its login is confirmed, which a read awaits but PING does not.
     expect(&mut stream, "EXISTS a\r\n", ":0\r\n").await;
-    // This exceeds the threshold of the third move, which short stays have doubled twice.
+    // This many commands exceed the threshold for the third move to a front thread. Each of the two
+    // earlier, short stays on that thread has doubled the threshold.
     let (pings, pongs) = ("PING\r\n".repeat(300), "+PONG\r\n".repeat(300));
     for round in 1..=3 {
         expect(&mut stream, &pings, &pongs).await;

@@ -160,7 +160,8 @@ fn lease_keepalives_through_a_follower_with_a_full_disk_survive_a_leader_change(
         let granted = sim.ask(leader, &["VKV.LEASE", "GRANT", "5", "ID", "7"]).0;
         for round in 0..10 {
             if round == 5 {
-                // The old leader returns at once, because a commit needs its disk.
+                // Restart the old leader at once, because the remaining members cannot commit while
+                // one of them has a full disk.
                 sim.stop(leader, KillMode::Process);
                 sim.start(leader);
             }
@@ -216,7 +217,7 @@ fn no_write_through_a_follower_fails_while_a_full_leader_hands_over() {
 #[test]
 fn a_follower_whose_state_has_filled_its_disk_recovers_after_the_data_is_deleted() {
     for (seed, leader_engine) in [(1, EngineKind::Memory), (2, EngineKind::Disk)] {
-        // The leader would never compact its log for its own sake.
+        // The follower's disk is too full to store the log entry that deletes the data.
         let keep_log = |_: &NodeSpec, config: &mut Config| config.snapshot_log_bytes = 256 << 20;
         let (leader, follower) = (1, 2);
         let set_engine = move |spec: &mut NodeSpec| {
@@ -307,7 +308,7 @@ fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     others.iter().for_each(|other| sim.cut_both_ways(*other, away));
     sim.start(away);
     sim.run_for(Duration::from_secs(1));
-    // The log already has the space that it needs.
+    // Fill the disk after the start, when the log has already allocated the space that it needs.
     sim.world.disk(sim.host(away)).fill(20_000);
     others.iter().for_each(|other| sim.heal_both_ways(*other, away));
     sim.until("it knows that it has no space", |sim| sim.status(away).read_only.is_some());

@@ -446,7 +446,7 @@ fn while_nodes_have_free_memory_a_large_shard_neither_evicts_nor_refuses_writes(
             drop(OpenConnection::after(sim, number, &["CONFIG SET maxmemory 28mb"]));
         });
         let policy = format!("CONFIG SET maxmemory-policy {policy}");
-        // No split divides this database.
+        // Use database 1, which a split by slots never divides.
         let line = OpenConnection::after(
             sim,
             1,

@@ -92,8 +92,8 @@ struct AdminOp {
 }
 
 impl AdminOp {
-    /// Runs the change and fails the disk operation of `victim` that follows the first `passing`
-    /// ones. If there were not that many operations, returns their number.
+    /// Runs the administrative operation, lets `passing` disk operations of `victim` succeed, and
+    /// makes the next one fail. If no disk operation has failed, returns how many there were.
     fn play(&self, mut sim: Sim, victim: u64, passing: u64, failure: Failure) -> Option<u64> {
         let host = sim.host(victim);
         let (watch, limit) = (sim.cluster.watch(), sim.world.now() + LONG);

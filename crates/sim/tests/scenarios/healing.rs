@@ -162,7 +162,8 @@ fn operator_requests_preserve_the_number_of_voters() {
     assert_eq!(order(&mut sim, "JOIN n5 n5:7000 n2"), ok());
     until_roles(&mut sim, "n1 n4 n5", "n3");
 
-    // The spare is quicker than the successor that the operator has named.
+    // n6 has a slow disk, so the spare n3 replaces the failed n5 before n6 does, although the
+    // operator has named n6 as the replacement.
     sim.stop(5, KillMode::Power);
     sim.world.disk(sim.host(6)).slow(100_000);
     assert_eq!(order(&mut sim, "JOIN n6 n6:7000 n5"), ok());

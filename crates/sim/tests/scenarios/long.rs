@@ -408,7 +408,7 @@ fn a_read_of_a_large_collection_between_writes_delays_no_other_client() {
     }
 }
 
-/// A read of some thousand records does not wait for a read of all of them.
+/// A read of a few thousand records does not wait for a read of all records.
 #[test]
 fn a_scan_of_5000_keys_does_not_wait_for_a_running_keys_command() {
     let look = |spec: &mut NodeSpec| {

@@ -195,7 +195,8 @@ fn volatile_lru_evicts_unread_keys_rather_than_a_lock_that_is_being_renewed() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     let (lock, page) = (format!("{}lock", TAGS[0]), "x".repeat(100_000));
-    // The lock comes first, so only a sample can show that the backlog cannot be evicted.
+    // The lock is written first, so only a sample of the keys can show that the keys written next,
+    // which have no TTL, cannot be evicted.
     assert_eq!(sim.ask(1, &["SET", &lock, "mine", "EX", "600"]).0, ok());
     write_most(&mut sim, TAGS[0]);
     for n in 0..50 {
@@ -309,7 +310,8 @@ fn the_leader_learns_what_prevents_sharding_on_each_member_even_after_restarts()
     });
     assert_eq!(obstacles(&sim).unwrap().embedded, ["n3"]);
 
-    // The other members remember both requests, and each node saves them.
+    // The other members remember both cross-slot commands, SUNION and MSET, and each node saves
+    // their names.
     sim.stop(2, KillMode::Power);
     sim.start(2);
     let names =

@@ -37,8 +37,9 @@ const HEADER: &str = "\
 # A case has several lines if its outcome depends on the schedule.
 ";
 
-/// The upper bounds of the ranges of durations, in seconds. They keep a distance from the product's
-/// timeouts. A success is never in the first range, because it may have waited for a slow write.
+/// The upper bounds, in seconds, of the ranges into which reply times are sorted. No bound is close
+/// to one of the product's timeouts. A successful command is never put into the first range,
+/// because it may have waited for a slow write.
 const BOUNDS: [f64; 5] = [0.2, 2.0, 8.0, 25.0, 45.0];
 /// How long a client waits for its reply.
 const OBSERVED: Duration = Duration::from_secs(45);
@@ -166,7 +167,8 @@ fn fill_disks(sim: &mut Sim, nodes: &[u64]) {
             break;
         }
     }
-    // The leader delays its appends to one follower. A full leader's handover must not be missed.
+    // The leader delays its appends to one follower, so wait for them. Do not wait if the leader's
+    // disk is full, or the test would miss its leadership transfer.
     if !nodes.contains(&LEADER) {
         sim.run_for(Duration::from_millis(200));
     }
@@ -337,7 +339,8 @@ fn record(first_seed: u64) -> String {
     text
 }
 
-/// Returns the observed lines that `recorded` does not list, each after the lines of its case.
+/// Returns a diff with each observed line that `recorded` does not contain, preceded by the
+/// recorded lines of the same case.
 fn compare(recorded: &str, observed: Vec<(String, String)>) -> Vec<String> {
     let mut differences = Vec::new();
     for (case, line) in observed {

@@ -69,7 +69,8 @@ fn load(sim: &mut Sim, node: u64, name: &str, count: usize) -> Replies {
     replies
 }
 
-/// Returns the counter of a loader as a write of `bytes` sees it.
+/// Pipelines a write of `bytes` bytes and a read of the counter of the loader `name`, and returns
+/// the counter's value.
 fn counter_at_write(sim: &mut Sim, node: u64, name: &str, bytes: usize) -> i64 {
     let (value, counter) = ("v".repeat(bytes), format!("{{k}}{name}"));
     let replies = sim.ask_all(node, &[&["SET", "{k}own", &value], &["INCRBY", &counter, "0"]]);

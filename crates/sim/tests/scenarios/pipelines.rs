@@ -184,8 +184,8 @@ fn old_leader_completes_its_pipeline(seed: u64) -> bool {
     let asked = others.map(|number| begin(&mut sim, number));
     let lost = begin(&mut sim, leader);
     let expected: Vec<_> = (1..=20).flat_map(|n| [Frame::Int(n), bulk(&n.to_string())]).collect();
-    // One of these nodes is the new leader. The pipelines of both were either never forwarded or
-    // were returned to them.
+    // One of the two former followers is the new leader. Each of them has either never forwarded
+    // its pipeline, or has had the pipeline returned unexecuted.
     for asked in asked {
         assert_eq!(frames(sim.answers(asked)), expected, "seed {seed}");
     }

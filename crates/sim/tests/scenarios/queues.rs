@@ -60,7 +60,8 @@ impl Connection {
     }
 }
 
-/// Only with some seeds does the client register again before its node has received the pop.
+/// The seeds to try. Only with some seeds does the blocked client register with the leader again
+/// before its node has received the entry with the pop.
 const RACE_SEEDS: std::ops::Range<u64> = 1..25;
 
 /// Pushes two elements, and injects `fault` after the leader has popped one for a client whose node

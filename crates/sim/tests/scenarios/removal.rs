@@ -203,8 +203,8 @@ fn a_removal_known_from_a_snapshot_is_not_announced_until_the_other_members_know
     }
 }
 
-/// A member that started from a snapshot cannot know whether the others know of a removal, so its
-/// leader confirms the removal again. The first member has no other node to ask.
+/// A member that started from a snapshot cannot know whether the other members know of a removal,
+/// so its leader confirms the removal again. The removed node 1 can reach only this member.
 #[test]
 fn a_member_that_started_from_a_snapshot_notifies_a_removed_member() {
     let mut sim = Sim::with(1, 3, |_| (), |_, config| config.snapshot_log_bytes = 1, |_| ());

@@ -75,7 +75,8 @@ fn among_twenty_readers_a_read_takes_at_most_one_and_a_half_round_trips() {
                 Box::pin(async move {
                     let mut connection = Connection::open(&env, &addr).await;
                     for _ in 0..20 {
-                        // Without pauses, all readers would fall into step with one round.
+                        // Without random pauses, all readers would synchronize and share one read
+                        // index round.
                         env.clock.sleep(Duration::from_micros(env.rng.below(20_000))).await;
                         let began = env.clock.now();
                         assert_eq!(connection.ask(&["GET", "k"]).await, Some(Frame::Nil));
@@ -91,8 +92,9 @@ fn among_twenty_readers_a_read_takes_at_most_one_and_a_half_round_trips() {
     }
 }
 
-/// Sends 50 pairs of a write and a wide read of each kind. Returns the most round trips, and how
-/// many reads have not seen exactly the writes before them.
+/// Pipelines 50 pairs of a write and a large read, for each of three kinds of data. Returns the
+/// most round trips that a pipeline took, and how many reads did not see exactly the preceding
+/// writes.
 fn pairs(sim: &mut Sim, node: u64) -> (f64, usize) {
     let length = |frame: &Frame| match frame {
         Frame::Array(items) => match &items[..] {
@@ -353,7 +355,7 @@ fn read_behind_another(seed: u64) -> Frame {
     let far = leader % 3 + 1;
     assert_eq!(sim.ask(leader, &["SET", "k", "old"]).0, ok());
     sim.world.wire().set_distance(sim.host(leader), sim.host(far), Duration::from_millis(100));
-    // Requests overlap once the follower has learned how long they take.
+    // The follower overlaps its read index requests only after it has measured their latency.
     for _ in 0..60 {
         sim.ask(far, &["GET", "k"]);
     }

@@ -27,8 +27,8 @@ type IoCounts = [u64; 3];
 
 #[derive(Debug)]
 struct Costs {
-    /// The mean cost per second of the nodes that do not vote in the root group. `of_leader` is
-    /// that of the root group's leader. In both, polls are the mean of all nodes.
+    /// The mean cost per second of the nodes that do not vote in the root group. `of_leader` is the
+    /// cost of the root group's leader. In both fields, the poll count is the mean of all nodes.
     idle: IoCounts,
     of_leader: IoCounts,
     /// The total cost of a thousand `SET` commands, across all nodes.
@@ -55,7 +55,7 @@ fn of_size(machines: u64) -> Sim {
     assert!(matches!(order(&mut sim, "BALANCE"), Frame::Array(_)));
     sim.run_for(Duration::from_secs(5));
     sim.until_shards_follow();
-    // Wait for the connections that the moves used to close.
+    // Wait until the connections that were opened for the moves have closed.
     sim.run_for(Duration::from_secs(5));
     sim.world.forget_steps();
     sim
@@ -86,8 +86,9 @@ fn cost_of(sim: &mut Sim, name: &'static str, idle: IoCounts) -> IoCounts {
     let (key, voters) = (tags_of(&layout.map).remove(0), ShardId::FIRST.pick(&layout.placement));
     let mut machines = sim.cluster.hosts().into_iter().zip(sim.cluster.staying());
     let (host, (_, addr)) = machines.rfind(|(_, (it, _))| !voters.unwrap().contains(it)).unwrap();
-    // An old link may end at a follower, which forwards. A new link goes to the leader only if the
-    // leader's node is reachable at that moment, so the connections to that node must stay.
+    // An existing link to the shard may end at a follower, which forwards commands, so break those
+    // links. A new link goes to the leader only if the leader's node is reachable at that moment,
+    // so keep the connections to that node.
     for (other, group, member) in sim.cluster.watch().members() {
         if group == ShardId::FIRST && member.status().role != Role::Leader {
             sim.world.wire().break_between(host, other);

@@ -214,7 +214,7 @@ fn no_command_of_a_forwarded_batch_runs_after_the_batch_is_reported_as_refused()
     let mut sim = Sim::new(1, 3);
     let follower = sim.leader().unwrap() % 3 + 1;
     sim.ask(follower, &["RPUSH", "list", "a"]);
-    // The script's reply ends the entry, and is larger than any log segment.
+    // The log entry must end after this script, whose reply is larger than any log segment.
     let large = ["EVAL", "redis.call('DEL', 'none') return string.rep('x', 2000000)", "0"];
     let replies = sim.ask_all(follower, &[&large, &["LPOP", "list"]]);
     assert!(replies.iter().all(|(reply, _)| is_not_applied(reply)), "{replies:?}");
@@ -254,7 +254,7 @@ fn polling_an_empty_list_by_command_or_script_adds_nothing_to_the_raft_log() {
     const POLL: &[&str] = &["EVAL", "return redis.call('LPOP', KEYS[1])", "1", "{q}mail"];
     let mut sim = Sim::new(1, 3);
     sim.look_at("{q}mail");
-    // The script is stored, and then marked as used.
+    // The first round of calls stores the script, and the second marks it as used.
     (1..=3).for_each(|node| drop(sim.ask_all(node, &[POLL])));
     (1..=3).for_each(|node| drop(sim.ask_all(node, &[POLL])));
     sim.run_for(Duration::from_secs(5));
@@ -268,7 +268,8 @@ fn polling_an_empty_list_by_command_or_script_adds_nothing_to_the_raft_log() {
     let after = sim.status(leader);
     assert_eq!(after.writes, before.writes);
     assert!(after.log_last <= before.log_last + 1, "only housekeeping may add an entry");
-    // A pipeline keeps its order when one of its rehearsals finds an element.
+    // A pipeline keeps its order when the follower's speculative execution of a poll finds an
+    // element.
     sim.ask(leader, &["RPUSH", "{q}mail", "a", "b"]);
     let replies = frames(sim.ask_all(leader % 3 + 1, &[POLL, POLL, POLL, &["LLEN", "{q}mail"]]));
     let job = |name: &str| Frame::Bulk(name.into());

@@ -66,7 +66,8 @@ fn remove_through_a_stale_shard() -> Sim {
     assert_eq!(Vec::from_iter(voters), ["n1", "n3"]);
     sim.group = ShardId::ROOT;
     sim.say_at(&format!("n2:{OPERATOR_PORT}"), &["LEAVE", "n3"]);
-    // The shard would follow a removal within milliseconds.
+    // Check every millisecond, because the shard would apply a removal from the root group that
+    // fast.
     for _ in 0..3000 {
         sim.run_for(Duration::from_millis(1));
         sim.cluster.watch().look();

@@ -176,7 +176,8 @@ fn time_unserved(sim: &mut Sim, parent: ShardId) -> Duration {
 
 #[test]
 fn a_child_elects_its_leader_at_once_although_a_learner_gets_its_snapshot_late() {
-    // Only a few of these seeds let the learner fork before it has the other nodes' clock readings.
+    // In only a few of these seeds does the learner apply FORK before it has the other nodes' clock
+    // readings.
     for seed in 0..48_u32 {
         let mut sim = with_keys(seed.into(), 3, EngineKind::Memory, 0);
         plan(&mut sim, ROOT);
@@ -310,7 +311,8 @@ fn a_cancelled_split_can_be_repeated_with_the_same_child_shard_id() {
         sim.until("two learners", |sim| learners(sim).count() == 2);
         sim.run_for(Duration::from_secs(1));
         assert!(!is_made(&sim, parent), "a learner is missing");
-        // n2 still has its learner for this plan when it learns of the next plan.
+        // n2 still has the child shard's learner for this split when it learns of the next planned
+        // split.
         sim.stop(2, KillMode::Power);
         sim.start(3);
         sim.run_for(Duration::from_secs(3));

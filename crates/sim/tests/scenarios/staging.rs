@@ -29,7 +29,8 @@ fn fill(sim: &mut Sim, leader: u64) {
     }
 }
 
-/// Sends `commands` when the node knows that the set is large.
+/// Sends `commands` to node `number`, after a read has ensured that the node has applied the large
+/// set.
 fn begin(sim: &mut Sim, number: u64, commands: &[&[&str]]) -> PendingReplies {
     assert!(matches!(sim.ask(number, &["SCARD", "s"]).0, Frame::Int(COUNT..)));
     sim.begin(number, commands)
@@ -91,7 +92,7 @@ fn a_large_sunionstore_includes_concurrent_writes_to_its_source() {
     sim.run_for(TAKES / 2);
     assert_eq!(sim.ask(leader, &["SADD", "s", "late"]).0, Frame::Int(1));
     assert_eq!(frames(&mut sim, store), [Frame::Int(COUNT + 1)]);
-    // Only the last step notices that a source is gone.
+    // Only the last step of the staged write notices that a source key has been deleted.
     let store = begin(&mut sim, follower, &[STORE]);
     until_pieces(&mut sim, follower, 1);
     assert_eq!(sim.ask(leader, &["DEL", "s"]).0, Frame::Int(1));

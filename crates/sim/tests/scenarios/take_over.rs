@@ -44,7 +44,8 @@ fn regions(
         sim.start(number);
         sim.until("it is a member", |sim| members(sim).len() as u64 == number);
     }
-    // The zones are logged first, and their commit index reaches the disk only with a later entry.
+    // Wait for the entries that record the nodes' zones, and then write a key. Their commit index
+    // reaches the disk only with a later entry.
     sim.run_for(2 * SECOND);
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     sim.run_for(2 * SECOND);

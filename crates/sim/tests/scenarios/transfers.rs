@@ -36,8 +36,8 @@ fn transfer_with_stall(
     }
 }
 
-/// The example of `Store::transfer_leadership`. The new voter had discarded the leader's clock, so
-/// it either ignored the transfer or raised its term without requesting votes.
+/// Runs the doc example of `Store::transfer_leadership`. The new voter had discarded the leader's
+/// clock reading, so it either ignored the transfer or raised its term without requesting votes.
 #[test]
 fn a_leadership_transfer_to_a_newly_joined_voter_succeeds_at_the_first_attempt() {
     for seed in 1..=12 {

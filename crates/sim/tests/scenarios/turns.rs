@@ -9,8 +9,8 @@ use quorate_sim::resp::Frame;
 
 use crate::sim::{Sim, ok};
 
-/// The work limit for an event loop iteration that serves one client. The iteration may use an
-/// entry's budget and its own, and slightly exceed them.
+/// The maximum number of records that an event loop iteration may process for one client. The
+/// iteration may use both a log entry's work budget and its own budget, and slightly exceed them.
 const EXCESS_MAX: u64 = 32 * 1024;
 /// The size of a collection on which a single command exceeds `EXCESS_MAX`. So do `REPEATED`
 /// commands on a medium collection or on the long string, although each is within a command's
@@ -151,7 +151,8 @@ fn texts(commands: &[CommandArgs]) -> Vec<Vec<&str>> {
     commands.iter().map(|words| words.iter().map(String::as_str).collect()).collect()
 }
 
-/// One node with keys of every type: `$l` is `l40000` or `l2500`.
+/// A single node with keys of every type. In a call, a placeholder such as `$l` stands for the
+/// large list `l40000` or the medium list `l2500`.
 struct Fixture(Sim);
 
 impl Fixture {
@@ -314,8 +315,8 @@ fn no_command_holds_the_loop(engine: EngineKind, ways: &[CallMode]) {
     let mut held = Vec::new();
     let is_long = std::env::var_os("QUORATE_TEST_ALL").is_some();
     for (number, call) in calls().enumerate() {
-        // The short test sends each call in a third of the ways, and adjacent calls cover the
-        // others.
+        // The short test sends each call in only a third of the call modes. Adjacent calls cover
+        // the other modes.
         let is_chosen = |(at, _): &(usize, _)| is_long || (number + at).is_multiple_of(3);
         for (_, &way) in ways.iter().enumerate().filter(is_chosen) {
             let excess = data.excess(call, way);
@@ -333,7 +334,8 @@ fn no_command_blocks_the_event_loop_with_the_memory_engine() {
 
 #[test]
 fn no_command_blocks_the_event_loop_with_the_disk_engine() {
-    // Each flush of the simulator's engine writes all of the state.
+    // Test only a few call modes, because each flush of the simulator's disk engine writes the
+    // whole state.
     no_command_holds_the_loop(
         EngineKind::Disk,
         &[CallMode::Alone, CallMode::InAScript, CallMode::BehindARename],

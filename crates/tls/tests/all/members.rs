@@ -17,7 +17,8 @@ fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(name)
 }
 
-/// A member with the certificate of this name. It may require certificates of a CA.
+/// Creates the cipher of a member that presents the certificate `name`. If `ca` is set, the member
+/// requires certificates signed by that CA.
 fn with_files(env: &Env, name: &str, ca: Option<&str>) -> MemberCipher {
     let pair = Pair::new(data(&format!("{name}.pem")), data(&format!("{name}.key")));
     let mut files = MemberFiles::new(pair);

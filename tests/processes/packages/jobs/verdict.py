@@ -40,7 +40,8 @@ PROMISES = {
     "bullmq_queues": Promise(unacknowledged=1, resent=1),
     # Celery stores its copy of a job only after BRPOP.
     "celery": Promise(popped=1, unacknowledged=2, resent=1),
-    # channels_redis stores its copy only after BZPOPMIN. A second receiver would requeue the first one's copy even without a failure.
+    # channels_redis stores its backup copy of a message only after BZPOPMIN. A second receiver would requeue the first receiver's copy even without a
+    # failure.
     "channels_redis": Promise(popped=1, unacknowledged=1, workers=1),
     "dramatiq": Promise(unacknowledged=2),
     "huey": Promise(popped=1),

@@ -108,7 +108,8 @@ fn recover_removes_a_split_off_prefix_from_an_outdated_copy_of_the_parent_shard(
         cluster.restart(0);
         cluster.wait_until_ready();
         assert_eq!(values(&cluster, 0), ["1", "1", "2", "1"]);
-        // A shard refuses DBSIZE unless its version equals the version in the map.
+        // This also checks the shards' ownership versions, because a shard refuses DBSIZE unless
+        // its version equals the version in the shard map.
         assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), KEYS.len());
         cluster.kill(&[0]);
     }
@@ -120,7 +121,8 @@ fn imports_and_an_export_reach_every_namespace() {
     tell(&source, "SET a 1; SADD set x; SET q:1 1; SELECT 3; MSET a 1 b 2; SADD c x; SADD d x");
     add(&source, "RPUSH q:large", 4500, |n| n.to_string());
     let cluster = Cluster::of(1);
-    // This prefix also matches the usual names of an import's own keys.
+    // This prefix also matches the import's temporary keys, whose names usually start with
+    // `quorate-import:`.
     force(&cluster, "split --prefix q");
     force(&cluster, "grow 2 --database 3");
     assert_eq!(import(&cluster, &[&backup(&source, "all", &[]), "--missing"])["restored"], 8);

@@ -69,8 +69,9 @@ const EXAMPLES: [CrossShardCall; 13] = [
     },
 ];
 
-/// Returns true if the log can contain a call of this command in several groups. The log never
-/// contains a command that the leader tries first, such as SCRIPT LOAD, but only its effects.
+/// Returns true if one call of this command can appear in the logs of several Raft groups. If the
+/// leader executes a command speculatively first, as it does SCRIPT LOAD, the log contains only the
+/// command's effects.
 fn is_logged_in_several_groups(spec: &Spec) -> bool {
     let is_broadcast = matches!(
         spec.routing,
@@ -112,7 +113,8 @@ fn restore_before_undoes_every_multi_shard_write_in_all_raft_groups() {
 
         let mut parts = log(&[place], &["--command", name]).split_off(earlier);
         assert!(parts.len() >= 2, "{write} reached only {parts:?}");
-        // Any part identifies a broadcast, but a divided write is undone from its earliest part.
+        // For a command that is sent whole to several groups, `--before` may name any of its
+        // entries. For a write that the router divides by key, it must name the earliest entry.
         if command::lookup(name.as_bytes()).unwrap().is_cache_write() {
             parts.truncate(1);
         }

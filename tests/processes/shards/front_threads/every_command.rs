@@ -33,7 +33,7 @@ fn every_redis_command_gets_a_reply_on_a_front_thread_inside_and_outside_multi()
     let table: Vec<Value> = cluster.ask(0, &["COMMAND"]);
     assert_eq!(table.len(), quorate_api::command::all().count());
     let mut calls = Vec::from_iter(table.iter().flat_map(calls_of));
-    // A pause returns the other connections to the main thread, so it comes last.
+    // CLIENT PAUSE returns the other connections to the main thread, so send it last.
     calls.sort_by_key(|call| call.starts_with("client pause"));
     for in_transaction in [false, true] {
         for batch in calls.chunks(CONNECTIONS) {

@@ -371,7 +371,8 @@ impl NetState {
         }
     }
 
-    /// Breaks the dialler's end of connections. Bytes that were already sent arrive late.
+    /// Breaks the dialler's end of every connection that `from` has opened to `to`. Bytes that were
+    /// already sent arrive late.
     pub(crate) fn break_late(
         &mut self,
         turn: &mut DeferredActions,

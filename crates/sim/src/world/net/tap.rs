@@ -122,7 +122,8 @@ fn name(frame: &[u8]) -> &'static str {
     let payload = frame.get(HEADER..).unwrap_or_default();
     match frame.get(HEADER - 1) {
         Some(1) => {
-            // The group's number comes first.
+            // The payload starts with the Raft group's number as a varint, followed by the message
+            // type.
             let group = payload.iter().take_while(|byte| **byte & 0x80 != 0).count() + 1;
             match payload.get(group) {
                 Some(1) => "append",

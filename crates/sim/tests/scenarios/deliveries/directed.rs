@@ -201,7 +201,8 @@ fn a_blpop_client_on_a_distant_follower_keeps_its_turn_without_slowing_pushes() 
             assert_eq!(sim.answers(worker)[0].0, list(&["q", job]));
         }
     }
-    // The leader waits twice before it knows the distance, and a few commits are slow anyway.
+    // The leader waits for the distant follower twice before it knows that follower's latency, and
+    // a few commits are slow anyway.
     assert!(times.iter().filter(|time| time.as_millis() >= 50).count() <= 5, "{times:?}");
 }
 
@@ -242,7 +243,8 @@ fn an_element_popped_on_a_remote_shard_is_delivered_or_requeued_after_a_partitio
     for delay_ms in [10, 60, 90, 110, 130, 145, 250] {
         let member = far_end(&mut sim);
         sim.world.wire().set_distance(sim.host(4), sim.host(member), SECOND / 20);
-        // This client stays connected and idle, so the member still keeps its element.
+        // This client stays connected and idle, so the shard member that serves n4 still keeps the
+        // element that it has popped for this client.
         sim.ask(1, &["RPUSH", KEY, "earlier"]);
         abandon(&mut sim, 4, "BLPOP k0 0", 100 * SECOND);
         sim.run_for(SECOND);
@@ -339,7 +341,8 @@ fn pop_in_a_partition(engine: EngineKind, is_on_leader: bool, pop: &[&str]) -> (
     let leader = sim.leader().unwrap();
     let node = if is_on_leader { leader } else { leader % 3 + 1 };
     let [other, _] = others(node);
-    // A node that has not applied the push would rehearse the pop instead of forwarding it.
+    // Push through `node`. Until a node has applied the push, it would execute the pop
+    // speculatively on its own state instead of forwarding the pop.
     sim.ask(node, &["RPUSH", "q", "job"]);
     others(node).iter().for_each(|from| sim.world.wire().cut(sim.host(*from), sim.host(node)));
     let pop = sim.begin(node, &[pop]);

@@ -136,7 +136,8 @@ fn a_sharded_cache_namespace_accepts_cross_slot_writes_only_if_unconditional() {
     assert_reply(sim, "MSET k0 1 k2 2", "OK");
 }
 
-/// Submits the EVICT of a leader that has chosen its victims just before the cache list changed.
+/// Submits an EVICT command like that of a leader that has chosen the keys to evict just before a
+/// prefix was removed from the cache list.
 fn evict_late(seed: u64) {
     let sim = &mut unsharded(seed, EngineKind::Memory);
     assert_reply(sim, "CONFIG SET maxmemory-policy allkeys-lru | MSET a:1 v c:1 v", "OK");

@@ -18,7 +18,8 @@ use crate::sim::Sim;
 
 /// Writes a value of about 1/16 MiB.
 const PRODUCE: &str = "SETRANGE KEY 65000 x";
-/// Writes the same value after a deletion, which permits the use of the workers' reserve.
+/// Writes the same value after a deletion. A script that has already written may use the reserve
+/// above the memory limit, which exists for queue workers.
 const WORK: &str = "EVAL redis.call('DEL',KEYS[1]);redis.call('SETRANGE',KEYS[1],65000,'x') 1 KEY";
 
 fn cluster(shards: u16, limit: u64, policy: &str) -> Sim {

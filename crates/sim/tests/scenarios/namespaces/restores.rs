@@ -99,7 +99,8 @@ fn a_recovery_at_any_stage_of_a_split_keeps_each_key_once() {
 fn recover_with_outdated_parent(seed: u64) {
     let sim = &mut with_two_shards(seed);
     administer(sim, SPLIT);
-    // An earlier cut would also stop the node's learner, because the parent dials its learners.
+    // Wait for SPLIT before cutting the node off. An earlier partition would also stop the node's
+    // replica of the child shard, because the parent shard opens the connections to those learners.
     await_split_entry(sim);
     sim.group = ShardId::FIRST;
     let survivor = sim.leader().unwrap() % 3 + 1;

@@ -74,8 +74,9 @@ struct Fixture {
     blocked: BTreeMap<usize, PendingReplies>,
     /// The number of elements and clients created so far, which makes their names unique.
     names: usize,
-    /// The model's peak size in this round. Memory that a write frees counts only from the next
-    /// entry on, and that of a whole list only after background cleanup has removed it.
+    /// The model's peak size in this round. Memory that a write frees counts as free only from the
+    /// next entry on. The memory of a whole deleted list counts as free only after background
+    /// cleanup has removed the list.
     peak: u64,
     /// The part of the model's dropped bytes that stems from the previous round. Cleanup starts at
     /// the leader's next tick, which can be later than the start of the next round.
@@ -362,7 +363,8 @@ fn list_commands_at_the_memory_limit_match_a_model_and_get_no_needless_oom_error
 fn planted_bugs_in_building_log_entries_are_found() {
     use quorate_consensus::planted::PlantedBug;
 
-    // The seeds without blocked moves, and those at the limit.
+    // `plain` are the seeds without blocked moves, and `full` the seeds that run at the memory
+    // limit.
     let (plain, full) = ((0..160).step_by(4), (1..80).step_by(2));
     let bugs = [
         (PlantedBug::PushInDoubtIsSure, &plain),

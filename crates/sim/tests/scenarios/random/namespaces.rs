@@ -71,7 +71,8 @@ fn is_spread(plan: &[Namespace], namespace: Option<usize>) -> bool {
     namespace.is_some_and(|position| plan[position].shards > 1)
 }
 
-/// Draws splits that are valid in their order. One of the namespaces is spread.
+/// Draws namespace splits that are valid when executed in the returned order. One of the namespaces
+/// is spread over two shards.
 fn draw_plan(random: &mut Random) -> Vec<Namespace> {
     let (mut plan, spread) = (Vec::<Namespace>::new(), random.index(NAMESPACES));
     for position in 0..NAMESPACES {
@@ -83,15 +84,16 @@ fn draw_plan(random: &mut Random) -> Vec<Namespace> {
         let Some(&first) = random.pick(&prefixes) else { break };
         let parent = namespace_of(&plan, first);
         prefixes.retain(|prefix| namespace_of(&plan, *prefix) == parent);
-        // Every run divides the flushed database.
+        // Always keep `a:` in `FLUSHED_DB` if it is eligible, so that every run divides that
+        // database.
         prefixes.retain(|prefix| [first, (FLUSHED_DB, "a:")].contains(prefix) || random.one_in(5));
         plan.push(Namespace { prefixes, shards: if position == spread { 2 } else { 1 } });
     }
     plan
 }
 
-/// Returns an application for each single-shard namespace, and for each shard of a spread
-/// namespace.
+/// Returns a group of keys for each single-shard namespace, and for each shard of a namespace with
+/// several shards.
 fn applications(plan: &[Namespace]) -> Vec<KeyGroup> {
     let mut all = Vec::new();
     for namespace in (0..plan.len()).map(Some).chain([None]) {
@@ -126,7 +128,8 @@ fn disturb(sim: &mut Sim, random: &mut Random) {
         eprintln!("{:?}: a node fails", sim.world.now());
         return strike(sim, random, None);
     }
-    // Without the root group, a router keeps an old map. Without the parent, a replica lags.
+    // A node that is cut off from the root group routes with an old shard map. On a node that is
+    // cut off from the parent shard, the parent's replica lags.
     let parent = layout(sim).split.map_or(0, |split| split.parent.0);
     let (group, node) = (if random.one_in(3) { parent } else { 0 }, random.within(1..4));
     eprintln!("{:?}: n{node} is cut off from group {group}", sim.world.now());

@@ -38,8 +38,9 @@ fn random_write(random: &mut Random) -> String {
     }
 }
 
-/// Returns how many searches found a document. Postings cannot narrow a union with a suffix, and
-/// the transaction gives both searches the same state.
+/// Compares each indexed search with a scanning search, and returns how many found a document.
+/// Adding a suffix query as an alternative forces a scan, because postings cannot narrow that
+/// union. The transaction gives both searches the same state.
 fn compare(sim: &mut Sim, node: u64) -> Result<u64, String> {
     let mut nonempty = 0;
     for (index, query) in ["h", "j"].into_iter().flat_map(|it| QUERIES.map(|query| (it, query))) {

@@ -137,7 +137,8 @@ impl FakeBucket {
         let indexes = contents.shards.iter().map(|part| part.state.index);
         history.shards = indexes.map(|last| ShardHistory { last, ..<_>::default() }).collect();
         self.call(|it| Some(it.files.insert(name.clone(), file))).ok()?;
-        // The log of an idle root group has no time yet, and the backup would count as overdue.
+        // The log of an idle root group has no timestamp yet. Use the wall clock, or the backup
+        // would count as overdue.
         let (at_ms, by) = (spec.env.clock.wall_ms(), spec.name.clone());
         history.last = Some(Success { at_ms, index, name, place, by, ..Success::default() });
         history.restorable =

@@ -31,7 +31,8 @@ const SCRIPT: &str = "local\tall={};for\ti,line\tin\tipairs(ARGV)\tdo\tlocal\two
     for\tword\tin\tstring.gmatch(line,'[^,]+')\tdo\twords[#words+1]=word\tend;\
     all[i]=redis.call(unpack(words))\tend;return\tall";
 
-/// Keys that stay in one scope. Their names include the database, as in a [`History`].
+/// Keys that stay on one shard together, so that a request may combine them. Their names include
+/// the database, as in a [`History`].
 #[derive(Clone)]
 pub(super) struct KeyGroup {
     registers: Vec<Key>,

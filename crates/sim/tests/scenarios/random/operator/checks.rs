@@ -38,8 +38,9 @@ fn eventually(
     }
 }
 
-/// Every operation finishes, every group has the voters that the policy demands, and no stray
-/// directory remains. All nodes are healthy by now, so no obstacle is accepted as an excuse.
+/// Checks that every operation finishes, every group has the voters that the policy demands, and no
+/// stray directory remains. All nodes are healthy at this point, so no reported obstacle justifies
+/// an unfinished operation.
 pub(super) fn converges(fleet: &mut TestCluster) -> Verdict {
     fleet.join_waiting_nodes();
     eventually(fleet, SECOND, has_converged)

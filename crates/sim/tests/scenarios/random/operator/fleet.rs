@@ -111,7 +111,8 @@ impl TestCluster {
     pub(super) fn new(seed: u64, profile: &Profile, random: &mut Random) -> Self {
         let shards = *random.pick(profile.shards).unwrap();
         let all_archive = random.one_in(2);
-        // A single node with a backup location soon loses a shard; three rarely lose the same one.
+        // If only one node has a backup location, some shard soon has no replica on that node. With
+        // three such nodes, a shard rarely leaves all of them.
         let archivers = if seed.is_multiple_of(3) { 3 } else { 1 };
         let (shared, location) = (Rc::<Shared>::default(), FakeBucket::default());
         let flags = NodeFlags { port: PORT, entry: JoinMethod::Joins };
