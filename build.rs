@@ -1,7 +1,7 @@
-//! Gives the binary its version with the commit that it is built from: `0.7.0-dev+1a2b3c4d`.
+//! Sets the binary's version, including the commit from which it is built: `0.7.0-dev+1a2b3c4d`.
 //!
-//! This is done in the last crate, so that a new commit builds nothing else again. Without git or
-//! a repository the version has no commit, unless `SOURCE_COMMIT` names one.
+//! The top-level crate does this, so that a new commit does not rebuild the other crates. Without
+//! git or a repository, the version has no commit unless `SOURCE_COMMIT` names one.
 
 use std::env;
 use std::path::Path;
@@ -26,7 +26,8 @@ fn main() {
             println!("cargo::error={COMMIT_VARIABLE} must be the hash of a commit, not {commit:?}");
         }
     }
-    // `cargo run` sets this variable, too. A node would warn of one that begins with QUORATE_.
+    // `cargo run` also passes this variable to the node. The name does not begin with QUORATE_,
+    // because a node warns about unknown variables with that prefix.
     println!("cargo::rustc-env=BUILD_VERSION={version}");
 }
 
@@ -35,8 +36,8 @@ fn checked_out() -> Option<String> {
     if !Path::new(".git").exists() {
         return None;
     }
-    // Each commit or checkout changes one of these. Cargo would run this script at every build if
-    // one were named that does not exist.
+    // Each commit or checkout changes one of these paths. Register only paths that exist, because
+    // Cargo would rerun this script at every build for a missing path.
     for name in ["HEAD", "refs/heads", "reftable"] {
         let path = git(&["rev-parse", "--git-path", name])?;
         if Path::new(&path).exists() {

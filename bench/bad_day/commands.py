@@ -10,7 +10,7 @@ from .clients import fetch
 from .server import Server
 from .stores import Quorate, Store
 
-# A line that mentions the user, and is not a passed check.
+# Matches an output line that mentions the ACL user `noisy`, unless the line reports a passed check.
 NOISY_USER = "(?m)^(?!.*  ok  ).*noisy"
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from time import monotonic
 
 LIBRARY = "slow_disk.so"
-# The layout of `struct disk`.
+# The field offsets and the size of `struct disk` in slow_disk.c, in bytes.
 STALLED_UNTIL_OFFSET = 24
 WRITTEN_OFFSET = 32
 SIZE = 48

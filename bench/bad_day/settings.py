@@ -10,13 +10,13 @@ from .network import Link
 class Settings:
     """If a limit or an aim is None, the metric is only printed."""
 
-    # Limits.
+    # The maximum numbers of elections, and of errors for the clients that generate the disruptive load.
     elections: int | None = 0
     noisy_errors: int | None = 0
-    # Aims for the p99 of the victim's writes: relative to the control, and absolute.
+    # Targets for the p99 write latency of the well-behaved client: as a multiple of the control run's p99, and in milliseconds.
     p99_ratio: float = 3
     p99_ms: float | None = None
-    # The cluster.
+    # The configuration of the cluster.
     max_memory: int = 768 * MIB
     needs_memory_engine: bool = False
     tls: bool = False

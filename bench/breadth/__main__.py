@@ -43,7 +43,8 @@ def parse() -> tuple[argparse.Namespace, list[Row]]:
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     parser.set_defaults(effort=FULL)
     arguments = parser.parse_intermixed_args()
-    # The library is linked into its load generator, so an older binary cannot run the library's rows.
+    # The embedded library is linked into its load generator, so `--before` cannot run the library's benchmarks with an older
+    # binary.
     rows = [row for row in ROWS if (row.is_core or not arguments.core) and not (arguments.before and row.ours == "library")]
     for pattern in arguments.patterns:
         if not fnmatch.filter([row.name for row in rows], pattern):

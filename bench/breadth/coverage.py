@@ -9,7 +9,8 @@ from .row import Row
 from .table import SIZES
 
 REFERENCE = TESTS.parent / "docs" / "reference" / "commands.md"
-# These groups have no value that could be small or large, or their rows measure several commands together.
+# Command groups that are not measured per command with a small and a large value: their commands access no value, or are
+# benchmarked together.
 OTHER_GROUPS = {"connection", "server", "transactions", "pubsub"}
 # These commands manage scripts and imports, and access no value.
 OTHER_COMMANDS = {"SCRIPT", "FUNCTION", "IMPORT"}

@@ -16,7 +16,7 @@ from .servers import Data, Servers
 from .sides import Library
 from .values import text
 
-# Sends the result of `Load.requests`, and returns the size of the replies.
+# A function that sends the requests built by `Load.requests`, and returns the size of the replies.
 Turn = Callable[[Any], int]
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 @dataclass(frozen=True)
 class Effort:
     rounds: int
-    # The CPU time of a round, on the more expensive side or in the client.
+    # The target CPU time of one round, for the more expensive of the two compared servers or for the client.
     round_seconds: float
 
     @property

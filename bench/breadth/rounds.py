@@ -49,7 +49,8 @@ class Rounds:
         return max(2, round(count * self.effort.round_seconds / seconds))
 
     def microseconds_per_operation(self) -> Pair:
-        # The first turn warms up. A second turn fails if the first has consumed the data.
+        # The first run of the workload is a warm-up. A run that only checks the workload sends it twice, because the second time
+        # fails if the first has consumed the data.
         count = 1 if self.effort.measures else 2
         ours, theirs = self.run(count)
         if self.effort.measures:

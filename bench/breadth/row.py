@@ -6,7 +6,7 @@ from typing import NamedTuple, Self
 
 from .servers import Servers
 
-# The figures of Quorate and of the peer.
+# The measured values for Quorate and for the server that it is compared with.
 Pair = tuple[float, float]
 Measurement = Callable[[Servers, Servers], Pair]
 
@@ -45,7 +45,7 @@ class Row:
     limit: Limit = DEFAULT
     needs_new_servers: bool = False
     is_core: bool = False
-    # The command that a row of a table measures, and `small` or `large`.
+    # For a benchmark generated from a command table: the measured command, and the size of its value (`small` or `large`).
     covers: tuple[str, str] | None = None
 
     def against_older_binary(self) -> Self:

@@ -103,7 +103,7 @@ class Side:
     flags: str = ""
     size: int = 3
     has_tls: bool = False
-    # The name of a peer's program.
+    # The name of the server program, if the server is not Quorate.
     peer: str = ""
 
     def create(self, path: str, options: Options) -> Servers:

@@ -68,7 +68,7 @@ class Values(dict[str, object]):
 PLACEHOLDERS: dict[str, Callable[[Values], object]] = {
     # A key that no other connection uses, so that operations do not interleave.
     "k": lambda it: f"k:{it.connection + it.load.connections * pick(it.load.keys // it.load.connections)}",
-    # The twin of <k>. In a collection, half of the elements are also in <k>.
+    # A second key that belongs to <k>. If the keys are collections, half of the second key's elements are also in <k>.
     "k2": lambda it: f"{it['k']}:twin",
     # A scratch key of this row and connection.
     "t": lambda it: f"scratch:{it.load.name}:{it.connection}",
@@ -130,7 +130,8 @@ class Templated(Commands):
                     break
             else:
                 raise Failed(f"{self.command} always returns {replies[self.measured]}")
-        # <count> must not run ahead of the revision, and a turn must start with its first connection.
+        # Reset the operation counter: <count> is used as a revision and must not exceed the server's revision, and each batch of
+        # requests must start with the first connection.
         self.counts = itertools.count(1 if self.connections == 1 else 0)
 
     def open(self, servers: Servers) -> Iterator[Turn]:
@@ -147,7 +148,7 @@ class Table:
     sizes: tuple[int, int]
     fill: Callable[[str, int, int], Iterable[Command]]
     lines: str
-    # Replaces `fill` on a peer that runs the equivalents.
+    # Replaces `fill` for a compared server that runs equivalent commands instead of Quorate's commands.
     peer_fill: Callable[[str, int, int], Iterable[Command]] | None = None
     # Whether `fill` creates the whole data set, instead of one of many keys.
     is_whole: bool = False

@@ -45,10 +45,12 @@ def running(binary: str, work: Path, *flags: str, slowdown: int, data: Path | No
     sources, compile_ = Path(__file__).parent, ["cc", "-O1", "-Wall", "-Wextra", "-Werror"]
     subprocess.run([*compile_, f"-DFACTOR={slowdown}", "-shared", "-fPIC", f"{sources}/slow.c", "-o", f"{folder}/slow.so"], check=True)
     subprocess.run([*compile_, f"{sources}/start.c", "-o", f"{folder}/start"], check=True)
-    # With --vgdb-poll=1, an idle node executes a command of vgdb after the current slice of its wait; see slow.c.
+    # slow.c divides a node's waits into short slices. With --vgdb-poll=1, an idle node executes a vgdb command when the current
+    # slice ends.
     valgrind = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--trace-children=yes", "--separate-threads=yes",
                 f"--callgrind-out-file={folder}/counts", f"--vgdb-prefix={folder}/pipe", "--vgdb-poll=1"]
-    # jemalloc's thread takes its deadlines from the slow clock and waits by the real one, so it would spin.
+    # Disable jemalloc's background thread: it computes deadlines from the clock that slow.c slows down but waits on the real
+    # clock, so it would spin.
     variables = {"LD_PRELOAD": f"{folder}/slow.so", "_RJEM_MALLOC_CONF": "background_thread:false"}
     node = ProfiledNode(binary, "n1", data, "--bootstrap=true", "--log-level=error", *flags, prefix=[f"{folder}/start", *valgrind], env=variables)
     node.folder = folder

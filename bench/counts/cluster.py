@@ -68,7 +68,7 @@ def measure(nodes: Sequence[Any], asked: Any, *, warm_up_seconds: int, sets: int
             link.must(*clients.command("SET"))
             time.sleep(PAUSE_SECONDS)
 
-    # The logs fill their spare segments, and leadership has time to follow the clients.
+    # Warm up, so that the logs can preallocate their spare segments and leadership can move to the node that receives the writes.
     while time.monotonic() < warm_at:
         lone_sets()
     with on_one_core(nodes):

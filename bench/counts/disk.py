@@ -15,7 +15,7 @@ KEYS, WARM_UP_KEYS, COMMANDS, DEPTH = 40_000, 12_000, 4000, 800
 def count(binary: str, work: Path) -> Iterator[Row]:
     generator = random.Random(1)
     keys, value = [key(number) for number in generator.sample(range(10 ** 9), KEYS)], generator.randbytes(512)
-    # Each of 16 shards gets this much of the default cache.
+    # 16 MB is the share of the default cache size that each shard gets on a node with 16 shards.
     with running(binary, work, "--engine=disk", "--cache-size=16mb", "--tick-ms=200", size=1) as [node]:
         pipeline(node.resp(), [("SET", name, value) for name in keys], DEPTH)
         # A restart empties the cache. Afterwards, no key is used twice.

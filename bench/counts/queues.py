@@ -26,7 +26,7 @@ class Size(NamedTuple):
     jobs_per_queue: int
 
 
-# The warm-up of half as many jobs must be long enough to move the connections to front threads.
+# The warm-up runs half of `jobs_per_queue`, which must be enough for the node to move the connections to its front threads.
 FULL, QUICK = Size(5, 3000), Size(1, 800)
 
 
@@ -105,7 +105,8 @@ def count(binary: str, work: Path, size: Size) -> Iterator[Row]:
     flags = [*TLS_FLAGS, "--front-threads=4"]
     with running(binary, work, *TLS_FLAGS) as unsharded:
         with running(binary, work, *flags) as sharded:
-            # The first queue stays in the default namespace. There is no traffic for a split to watch yet.
+            # The first queue stays in the default namespace. `--watch` is short, because there is no traffic to observe before
+            # the split.
             for queue in PLAIN_QUEUES[1:]:
                 split = [binary, "shard", "split", f"--addr={sharded[0].addr}", f"--prefix=bull:{queue}:", "--watch=1s", "--yes"]
                 result = subprocess.run(split, capture_output=True, text=True, timeout=DEADLINE_SECONDS)

@@ -85,7 +85,8 @@ def write_cost(binary: str, work: Path, is_indexed: bool) -> tuple[float, float]
         process_clock = ~node.process.pid << 3 | 2
         began, before = time.clock_gettime(process_clock), used_memory(link)
         load(link, commands)
-        # FT.INFO does not show a short queue, but the memory stops growing when the queue is empty.
+        # Wait until indexing ends. FT.INFO does not show a short indexing queue, but the memory stops growing when that queue is
+        # empty.
         previous = 0
         while previous != (used := used_memory(link)):
             previous = used

@@ -12,8 +12,8 @@ pub(crate) enum Workload {
     Get,
     /// GET with and without TLS.
     GetTls,
-    /// GET with and without TLS from redis-benchmark, which TLS slows down more than it does the
-    /// nodes.
+    /// GET with and without TLS, sent by redis-benchmark. TLS slows down that client more than it
+    /// slows down the nodes.
     GetOpenssl,
     /// Sets a field in one of many small hashes.
     Hset,
@@ -109,7 +109,7 @@ impl Workload {
     }
 }
 
-/// The node of a fleet that gets the requests.
+/// Which node of the cluster under test receives the requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TargetNode {
     Leader,
@@ -159,7 +159,8 @@ impl Case {
             && (self.connections, self.pipeline) == (other.connections, other.pipeline)
     }
 
-    /// True if the case compares Quorate with replicated Valkey: `--only peers` and `--only jobs`.
+    /// True if the case compares Quorate with replicated Valkey, which means that a Valkey primary
+    /// with two replicas is among the measured servers.
     pub(crate) fn is_beside_peers(&self) -> bool {
         self.contenders.contains(&ServerUnderTest::leader(ServerKind::Valkey3))
     }
@@ -260,7 +261,8 @@ pub(crate) const MORE_WORK: &[Workload] = &[
 ];
 const TYPE_CELLS: &[(usize, usize)] = &[(50, 1), (50, 16)];
 
-/// The cells of a quick run: those with targets, and one over HTTP.
+/// The pairs of connection count and pipeline depth for a quick run: the pairs that have
+/// performance targets, and one pair for HTTP.
 const QUICK_SET: &[(usize, usize)] = &[(50, 1), (200, 1), (50, 16)];
 const QUICK_GET: &[(usize, usize)] = &[(50, 1), (50, 16)];
 const QUICK_HTTP: &[(usize, usize)] = &[(50, 1)];

@@ -305,8 +305,9 @@ fn until(what: &str, mut done: impl FnMut() -> bool) -> Result<(), BenchError> {
     Ok(())
 }
 
-/// Kills and restarts the nodes `these`. Measures the time until they have opened their data, a
-/// leader exists, and the first of them can read a key and has caught up.
+/// Kills and restarts the nodes with the indexes in `these`. Measures the time until those nodes
+/// have opened their data, a leader exists, and the first restarted node can read a key and has
+/// caught up.
 fn kill_and_start(
     options: &Options,
     fleet: &mut Cluster,

@@ -23,7 +23,7 @@ Measures quorate import of an RDB file with small keys, beside redis-server load
   --quorate PATH   the binary (default: target/dist/quorate of this checkout)
   --dir PATH       where data goes: on a disk (default: the system's temporary directory)";
 
-/// The maximum ratio of an import's duration, without its comparison, to redis-server's load time.
+/// The maximum ratio of an import's duration with `--compare 0` to redis-server's load time.
 const TARGET: f64 = 3.0;
 const LOADED_WITHIN: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(2);

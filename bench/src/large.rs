@@ -76,7 +76,7 @@ pub(crate) fn fill(port: u16, work: Workload, keys: u64) -> Result<(), BenchErro
     let mut server = Connection::open(port)?;
     let found = server.ask(&[format!("{length} {name}")])?;
     let found: u64 = found.parse().map_err(|_| BenchError::new(format!("{length}: {found}")))?;
-    // In a set, any of the elements may be missing.
+    // SPOP removes random elements, so a set that is too small is refilled from the first element.
     let mut first = if length == "SCARD" && found < ELEMENTS { 0 } else { found };
     while first < ELEMENTS {
         let end = ELEMENTS.min(first + BATCH);

@@ -48,7 +48,8 @@ impl Connection {
         Ok(last)
     }
 
-    /// The text of the next reply; of an array, that of its last element.
+    /// Reads the next reply and returns its text. For an array, returns the text of the last
+    /// element.
     fn reply(&mut self) -> Result<String, BenchError> {
         let line = self.line()?;
         match line.split_at_checked(1).unwrap_or_default() {

@@ -76,7 +76,8 @@ pub(crate) fn run(
     Ok(outcomes)
 }
 
-/// Warms up each contender. Returns empty rows, and the number of requests for each row.
+/// Warms up each server that the case measures. Returns a result with one empty row per server, and
+/// the number of requests in each server's runs.
 fn begin(
     case: &Case,
     cluster_set: &mut ClusterSet,

@@ -35,8 +35,8 @@ const TARGET_OF_ALL: f64 = 1.4;
 /// seconds.
 const SPREADING: Duration = Duration::from_secs(6);
 
-/// The CPU per command in microseconds, and the rate. Each thread is the busiest of its kind in the
-/// cluster.
+/// The CPU time per command in microseconds, and the commands per second. Each per-thread value
+/// belongs to the busiest thread of that kind in the cluster.
 #[derive(Clone, Copy, Default)]
 struct Measurement {
     /// The event loop without shards, and the main thread or a front thread with shards.
@@ -78,7 +78,8 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> 
     Ok(())
 }
 
-/// Prints a table. Returns the ratios of the busiest thread and of all threads for [`JUDGED`].
+/// Prints a table. For the cluster with [`JUDGED`] shards, returns the CPU time of the busiest
+/// thread and of all threads, each relative to the unsharded cluster.
 fn compare(
     options: &Options,
     clusters: &[Vec<Node>],

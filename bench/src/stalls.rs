@@ -25,7 +25,8 @@ const CLEANING: Duration = Duration::from_micros(3);
 /// The pause between filling a collection and measuring.
 const SETTLE: Duration = Duration::from_millis(500);
 
-/// The commands of one type. The collection is `large`, and a result is `to`.
+/// The commands for one data type. They operate on the key `large`, and store results in the key
+/// `to`.
 struct TypeCommands {
     name: &'static str,
     add: &'static str,

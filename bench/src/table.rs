@@ -42,7 +42,8 @@ pub(crate) fn render(outcomes: &[CaseResult]) -> String {
     text
 }
 
-/// Names are aligned left, numbers right. A line with fewer cells ends in a remark of any length.
+/// Formats one line of the table. The first two cells, which are names, are aligned left, and the
+/// other cells are aligned right.
 fn padded(line: &[String], widths: &[usize]) -> String {
     let mut text = String::new();
     for (at, (cell, width)) in line.iter().zip(widths).enumerate() {

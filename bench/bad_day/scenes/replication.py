@@ -16,7 +16,8 @@ from ..settings import Settings
 from ..stores import Store
 from .bulk import BULK, timed
 
-# The aim of the other bulk loads, plus the two round trips of a write through a follower.
+# The target for the p99 write latency: 250 ms as for the other bulk loads, plus the two round trips of a write through a
+# follower.
 DISTANT_P99_MS = 250 + 2 * 40
 
 

@@ -59,8 +59,9 @@ async def storm(store: Store, *, value_bytes: int, overload: int) -> None:
                 await sleep(0.1)
 
     async with bad_day(store, disk_mb=10):
-        # The log fills each segment with zeros in advance, which takes half of the bandwidth but not all the time. A shorter
-        # measurement could miss that work, and "half of the capacity" would then be all of it.
+        # Measure the write capacity over a whole log segment. The log fills each segment with zeros in advance, which
+        # periodically uses half of the disk's bandwidth. A shorter measurement could miss that work and report twice the real
+        # capacity.
         capacity = await workers(store, 2 * MB // value_bytes, lambda: [write()], seconds=SEGMENT_SECONDS)
         if not capacity:
             raise TimeoutError("no write succeeded before the storm")

@@ -4,7 +4,7 @@ from ..data import evalsha
 from ..table import Table
 from . import fills
 
-# The sizes of strings in bytes, and of collections in elements.
+# The small and the large value size: in bytes for strings, and in elements for collections.
 BYTES = 16, 100_000
 ELEMENTS = 10, 5000
 # The commands that traverse a value, whatever its type.

@@ -46,7 +46,7 @@ impl BatchTimes {
     }
 }
 
-/// The `n`th key. The numbers are scattered over the order of the keys.
+/// Returns the `n`th key. `n` is hashed, so that consecutive numbers give keys that sort far apart.
 fn key(n: u64) -> String {
     format!("key:{:016}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 12)
 }

@@ -27,7 +27,8 @@ pub(super) fn start(
         let flags = format!("{persistence} {}", primary.unwrap_or_default());
         nodes.push(start_one(program, dir, port, &flags)?);
     }
-    // Wait for the replicas, because a replica that has not caught up would add no cost.
+    // Wait for the replicas, because a replica that has not caught up would not replicate the
+    // measured writes, which would make them look too cheap.
     if let [primary, _, ..] = nodes.as_mut_slice() {
         let replicas = (count - 1).to_string();
         let commands = ["SET replicas 1", &format!("WAIT {replicas} 100")];

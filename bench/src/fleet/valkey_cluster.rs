@@ -32,7 +32,7 @@ pub(crate) fn start(dir: &Path, primaries: usize, keys: u64) -> Result<ValkeyClu
             let [first, end] = [0, 1].map(|next| (number / COPIES + next) * SLOTS / primaries);
             ask(port, &[&format!("CLUSTER ADDSLOTSRANGE {first} {}", end - 1)])?;
         }
-        // Meeting every earlier node is faster than waiting for gossip.
+        // Sending CLUSTER MEET for every earlier node is faster than waiting for gossip.
         resp::Connection::open(port)?.ask(&meetings)?;
         meetings.push(format!("CLUSTER MEET 127.0.0.1 {port} {bus}"));
     }
@@ -55,7 +55,8 @@ async fn fill(port: u16, keys: u64) -> Result<Vec<Partition>, BenchError> {
     let (credentials, keys) = (Credentials::default(), Vec::from_iter((0..keys).map(resp::key)));
     let mut primary = Connection::open((Ipv4Addr::LOCALHOST, port).into(), &credentials).await?;
     let partitions = resp_load::locate(&mut primary, &keys).await?;
-    // Waits for all replicas, because a replica that has not caught up would cost nothing.
+    // Waits for all replicas, because a replica that has not caught up would make the measured
+    // writes look too cheap.
     Request::set(Some(COPIES as u32 - 1)).send_to_all(&partitions, &credentials).await?;
     Ok(partitions)
 }

@@ -35,8 +35,8 @@ pub fn is_name(name: &[u8]) -> bool {
 /// The ACL user for clients that do not specify a user name.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// The start of a random node password that no client knows. Such a password only keeps `default`
-/// closed until that user's own passwords are loaded.
+/// The prefix of a random node password that no client knows. A node uses this placeholder to
+/// prevent logins as `default` until that user's configured passwords are loaded.
 #[doc(hidden)]
 pub const PLACEHOLDER_PASSWORD_PREFIX: &str = "\0placeholder:";
 

@@ -160,8 +160,8 @@ pub enum AdminReply {
     Layout(Box<crate::placement::LayoutStatus>),
     /// The cluster status as the leader sees it.
     Status(Box<crate::Status>),
-    /// The events, the oldest first, and the reader's new position. The list is empty if nothing
-    /// has happened so far.
+    /// The events, the oldest first, and the reader's new position. The list is empty if there are
+    /// no new events.
     Events {
         /// The position for the next request.
         place: EventPlace,

@@ -149,8 +149,8 @@ pub trait Session {
     /// replies.
     #[doc(hidden)]
     fn accept_encoded(&mut self) {}
-    /// Returns whether the session's commands wait out an outage, because a connection of the same
-    /// user and host is processing a job.
+    /// Returns whether the session's commands keep waiting during a cluster outage instead of
+    /// failing. They do so while a connection of the same user and host is processing a queue job.
     #[doc(hidden)]
     fn is_for_worker(&self) -> bool {
         false

@@ -46,8 +46,8 @@ use crate::limits::{
 
 /// How often a pool under pressure looks for stalled clients.
 pub const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
-/// The pool's size is the memory limit for data divided by this. That is half of the memory which
-/// the default limit leaves free.
+/// The pool's size is the memory limit for data divided by this constant. The default limit is
+/// three quarters of the host's memory, so the pool gets half of the remaining quarter.
 const MEMORY_DIVISOR: usize = 6;
 /// One queue of messages may use the pool's size divided by this.
 const QUEUE_DIVISOR: usize = 2;
@@ -112,13 +112,13 @@ impl Pool {
         self.update(|state| state.output_limits)
     }
 
-    /// Changes the setting that can raise [`Pool::unread_messages_limit`].
+    /// Sets `client-output-buffer-limit`, which can raise [`Pool::unread_messages_limit`].
     pub fn set_output_limits(&self, limits: OutputLimits) {
         self.update(|state| state.output_limits = limits);
     }
 
-    /// Records how much of its memory limit the data does not use, which enlarges the
-    /// [margin](Pool::margin).
+    /// Records the part of the memory limit for data that the data does not use. Unused memory
+    /// enlarges the [margin](Pool::margin).
     pub fn set_spare_memory(&self, bytes: u64) {
         self.0.spare.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
     }
@@ -196,8 +196,8 @@ impl Pool {
         self.limit() + self.margin()
     }
 
-    /// Records that a client has given up waiting for its replies. For the next second, the newest
-    /// requests for memory get part of the grants.
+    /// Records that a client has given up waiting for its replies. For the next second, the pool
+    /// grants memory alternately to the oldest and the newest waiting request.
     pub fn record_departure(&self) {
         self.update(|state| {
             if state.is_under_pressure() {

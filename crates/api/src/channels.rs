@@ -11,8 +11,8 @@ use bytes::Bytes;
 use crate::limits::CHANNEL_BYTES_MAX;
 use crate::{Answer, Args, Error, KeyEvents, OwnedArgs, Reply, glob};
 
-/// The first cluster format in which a script's messages return to the client's node, in the
-/// script's entry or with a shard's reply.
+/// The first cluster format in which the client's node publishes the pub/sub messages of a script.
+/// That node receives the messages in the script's log entry or with a shard's reply.
 pub const SCRIPT_MESSAGES_FORMAT: u64 = 7;
 
 /// Whether a topic is a channel, a pattern or a shard channel.

@@ -118,7 +118,8 @@ pub struct Counter {
     /// The field that accumulates the node's total. `None` for a per-group counter.
     sum: Option<FieldMut>,
     pub(crate) metric: Option<Metric>,
-    /// Reports each shard's part of a sum. It has its own name, so that no query counts twice.
+    /// The metric that reports each shard's part of the node's total. Its name differs from that of
+    /// `metric`, so that a Prometheus sum does not count both the parts and the total.
     pub(crate) shard_metric: Option<Metric>,
     /// The name of the INFO field.
     pub info: Option<&'static str>,
@@ -160,7 +161,8 @@ impl Counter {
 
 /// Adds the counters of `member` to `total`, except for the per-group counters.
 ///
-/// Counters must never decrease, so a node's total must also include members that have left it.
+/// Counters must never decrease, so a node's total must also include the shard replicas that have
+/// been removed from the node.
 pub fn add_counters(total: &mut Status, member: &Status) {
     for counter in COUNTERS {
         if let Some(sum) = counter.sum {

@@ -22,13 +22,14 @@ use crate::buffers::{Charge, Consumer, Pool};
 use crate::retry::{RequestKind, RetryPolicy};
 use crate::{Answer, Call, Error, ErrorCode, OwnedCall, Reply, Session};
 
-/// The first cluster format in which nodes confirm blocked clients and return elements.
+/// The first cluster format in which nodes check that a blocked client is still connected before a
+/// pop, and return undelivered elements to their keys.
 pub const DELIVERY_FORMAT: u64 = 6;
 
 /// The maximum number of retries for a rejected command that returns an element to its key. The
 /// retries take at least ten minutes.
 const RETURN_RETRIES_MAX: u32 = 610;
-/// The pause between retries grows by this much, up to ten times this much.
+/// The pause between retries grows by this duration with each retry, up to ten times this duration.
 const RETURN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns whether `call` is a blocking command that consumes something, and so needs a

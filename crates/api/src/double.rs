@@ -102,7 +102,7 @@ impl fmt::Write for DoubleText {
 mod tests {
     use super::*;
 
-    /// Stored values contain these texts, so they must never change.
+    /// Stored values contain formatted doubles, so the formatting must never change.
     #[test]
     fn doubles_have_the_same_digits_as_in_rust_in_plain_and_scientific_notation() {
         let mantissas =

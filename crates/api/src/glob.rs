@@ -113,8 +113,8 @@ fn element(pattern: &[u8], list: impl FnMut(u8, u8)) -> Option<(ByteMatcher, &[u
     })
 }
 
-/// Lists the ranges of a class, and returns the pattern after it. A class without an end continues
-/// to the end of the pattern.
+/// Calls `list` with each range of a character class, and returns the rest of the pattern. A class
+/// without a closing `]` continues to the end of the pattern.
 fn class(mut rest: &[u8], mut list: impl FnMut(u8, u8)) -> &[u8] {
     loop {
         let (first, last, tail) = match rest {

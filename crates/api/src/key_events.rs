@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-/// The letters for the two kinds of channels, and then one for each class of events. Redis also has
-/// a class for reads that find nothing, and channels for the fields of hashes.
+/// The letters for the two kinds of channels, and then one for each class of events. Redis' class
+/// for key misses and its channels for hash fields are not supported.
 const LETTERS: &[u8] = b"KEg$lshzxetdnoc";
 /// The event classes that `A` does not include. They require cluster format 3.
 const RARE: &[u8] = b"noc";

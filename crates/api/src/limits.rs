@@ -14,7 +14,8 @@ pub const KEY_BYTES_MAX: usize = 64 * 1024;
 pub const VALUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The maximum number of arguments in a command, including its name (1 Mi, as in Redis).
 pub const ARGS_MAX: usize = 1024 * 1024;
-/// The maximum size of a command with all its arguments. A larger transaction is staged.
+/// The maximum size of a command with all its arguments. A larger transaction is staged, which
+/// means that it is logged in several entries.
 pub const COMMAND_BYTES_MAX: usize = 40 * 1024 * 1024;
 /// The maximum number of bytes that the node reads and discards from an oversized command, so that
 /// the client receives an error and stays connected. This is Redis' limit for one value.
@@ -23,7 +24,8 @@ pub const REFUSED_BYTES_MAX: usize = 512 * 1024 * 1024;
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of commands in a transaction (MULTI/EXEC).
 pub const TRANSACTION_COMMANDS_MAX: usize = 512 * 1024;
-/// A transaction that writes is staged if it has more commands than this.
+/// A transaction that writes is staged (logged in several entries) if it has more commands than
+/// this.
 pub const UNSTAGED_COMMANDS_MAX: usize = 64 * 1024;
 /// The maximum number of arguments in a transaction. The event loop handles them without yielding.
 pub const TRANSACTION_ARGS_MAX: usize = 5 * ARGS_MAX;
@@ -36,7 +38,7 @@ pub const ENTRY_BYTES_TARGET: usize = 1024 * 1024;
 /// The maximum size of a log entry.
 pub const ENTRY_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// The maximum size of a script's writes, messages and reply. Effects that exceed one log entry are
-/// staged in several.
+/// logged in several entries.
 pub const SCRIPT_EFFECTS_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// The number of logical databases (SELECT 0 to 15).
 pub const DATABASES: u8 = 16;
@@ -56,8 +58,8 @@ pub const BUFFER_POOL_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 /// The maximum size of a reply.
 pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// The total size up to which the buffers of a node with a smaller pool may borrow the memory that
-/// its data does not use.
+/// If a node's buffer pool is smaller than this size, its client buffers may grow up to this size
+/// by borrowing the part of the memory limit that the data does not use.
 pub const UNREAD_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
 /// The total size of all buffers above which connections are paused for reading slowly. The
 /// threshold is proportionally lower in a buffer pool that is smaller than the maximum.

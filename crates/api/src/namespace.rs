@@ -83,8 +83,8 @@ impl Default for Namespaces {
 }
 
 impl Namespaces {
-    /// Returns one whole namespace with all keys. An unsharded cluster starts from this table if
-    /// its first split names a prefix or a database.
+    /// Returns a table with only the default namespace, which is not divided by hash slots. An
+    /// unsharded cluster starts from this table if its first split names a prefix or a database.
     pub fn whole() -> Self {
         Self { prefixes: PrefixMap::EMPTY, spread: 0 }
     }
@@ -120,7 +120,8 @@ impl Namespaces {
 
     /// Returns the namespaces of this table that share keys with `namespace` of the table `other`.
     pub fn overlapping(&self, other: &Self, namespace: NamespaceId) -> BTreeSet<NamespaceId> {
-        // Each key is mapped like its longest prefix in either table, so these keys represent all.
+        // Every key belongs to the same namespaces as its longest prefix from either table, so it
+        // is enough to check those prefixes and the empty key of each database.
         let prefixes = self.prefixes.iter().chain(other.prefixes.iter());
         let keys = prefixes.map(|(prefix, _)| (prefix.db(), prefix.bytes()));
         let keys = keys.chain((0..DATABASES).map(|db| (db, &b""[..])));

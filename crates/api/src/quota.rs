@@ -34,8 +34,9 @@ pub fn part_of_shard(quota_bytes: u64, slots: &Slots) -> u64 {
     u64::try_from(part).unwrap_or(quota_bytes)
 }
 
-/// Returns false if all nodes use the disk engine: the node with `status` does, and the memory
-/// `limits` that the nodes have reported for their data are all unlimited.
+/// Returns false if all nodes use the disk engine, which does not enforce quotas. That is the case
+/// if the node with `status` uses the disk engine, and all memory `limits` that the nodes have
+/// reported are unlimited.
 pub fn are_enforced(status: &Status, mut limits: impl Iterator<Item = u64>) -> bool {
     status.engine == "memory" || limits.any(|limit| limit != u64::MAX)
 }
@@ -80,7 +81,7 @@ impl QuotaState {
 pub struct QuotaUsage {
     /// The quota of the entire namespace.
     pub quota_bytes: u64,
-    /// The size of one replica of each of the namespace's shards.
+    /// The total size of the namespace's shards, counting one replica per shard.
     pub used_bytes: u64,
     /// The most severe state of any of the namespace's shards.
     pub state: QuotaState,

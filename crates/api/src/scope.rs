@@ -47,7 +47,7 @@ pub enum Scope {
         /// The number of slots that the shard is expected to own.
         slots: u16,
     },
-    /// The databases 1 to 15 of a spread default namespace.
+    /// Databases 1 to 15 of the default namespace, when its database 0 is divided by hash slots.
     Databases,
     /// The data of the root group: versioned keys, users, functions and settings.
     Root,

@@ -74,7 +74,7 @@ pub struct Definition {
     pub default: &'static str,
     /// The placeholder for the flag's value in the help, or `None` if the setting has no flag.
     pub placeholder: Option<&'static str>,
-    /// The description, which only the binary shows. It may therefore mention flags.
+    /// The help text. Only the `quorate` binary shows this text, so the text may mention flags.
     pub help: &'static str,
 }
 

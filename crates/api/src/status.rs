@@ -98,7 +98,7 @@ pub enum Wish {
     /// The member stays a learner until an operator promotes it.
     StaysLearner,
     /// When the learner has caught up, it replaces the member with this Raft ID. The new voter
-    /// keeps this wish until the cluster no longer depends on the old voter.
+    /// keeps this value until the cluster no longer depends on the old voter.
     Replaces(u64),
 }
 
@@ -273,8 +273,9 @@ pub struct Status {
     pub has_versioned_reserve: bool,
     /// The eviction settings that apply when the memory limit is reached.
     pub eviction: crate::EvictionSettings,
-    /// Whether this Raft group has a key that both the cache list and the policy allow to evict.
-    /// `None` if the cache list is empty.
+    /// Whether this Raft group has a key that may be evicted: the key must match one of the
+    /// configured cache prefixes, and the eviction policy must allow evicting it. `None` if no
+    /// cache prefixes are configured.
     pub can_evict_caches: Option<bool>,
     /// True while key expiry is suspended because an import is in progress.
     pub holds_expiry: bool,

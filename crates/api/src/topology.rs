@@ -84,7 +84,8 @@ impl Master {
     fn assign_replicas(nodes: Vec<Self>) -> Vec<Self> {
         let (mut idle, mut masters): (Vec<_>, Vec<_>) =
             nodes.into_iter().partition(|node| node.slots.is_empty());
-        // Usable nodes come first, so that as many masters as possible get one.
+        // Assign reachable, caught-up nodes first, so that as many masters as possible get a usable
+        // replica.
         idle.sort_by_key(|node| !node.member.has_data_to_offer());
         for node in idle {
             if let Some(master) = masters.iter_mut().min_by_key(|it| it.replicas.len()) {

@@ -27,8 +27,8 @@ pub const TRACKED_KEYS_DEFAULT: usize = 1_000_000;
 pub const TRACKED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of prefixes that one connection can track.
 pub const TRACKED_PREFIXES_MAX: usize = 1024;
-/// One connection may queue the node's limit for invalidations divided by this, so that a few slow
-/// clients do not empty the caches of the others.
+/// The node's limit for queued invalidations is divided by this constant to get the limit for one
+/// connection, so that a few slow clients do not cause other clients' caches to be flushed.
 const CONNECTION_DIVISOR: usize = 8;
 
 /// A message that tells a client which entries to drop from its cache.
@@ -91,9 +91,11 @@ struct State {
     bytes: usize,
     reads_begun: u64,
     reads_ended: u64,
-    /// The number of reads that must end before the next [`Invalidations::limit_delay`].
+    /// If fewer reads than this have ended at the next [`Invalidations::limit_delay`], that call
+    /// invalidates the entire cache.
     reads_due: u64,
-    /// The queue begins with `All`, and the early copy that overtakes the reads is not yet sent.
+    /// True if the queue begins with `All` and its early copy has not been sent yet. That copy is
+    /// sent without waiting for the outstanding reads.
     is_urgent: bool,
     waker: Option<Waker>,
 }

@@ -136,7 +136,8 @@ fn arg(table: &CommandSpec, flag: &'static Flag) -> Arg {
 fn offered(flag: &Flag, arg: Arg, purpose: ClapTreeMode) -> Arg {
     match (purpose, flag.kind, flag.offer) {
         (ClapTreeMode::Parse, ..) => arg,
-        // A shell would offer the value after a space, where it is not accepted.
+        // Offer no values for a boolean flag. A shell would complete `--flag true`, but only
+        // `--flag=true` is accepted.
         (ClapTreeMode::Complete, ValueKind::Switch, _) => {
             Arg::new(flag.name).long(flag.name).help(flag.help).action(ArgAction::SetTrue)
         }
@@ -169,7 +170,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     if args.get(1).is_some_and(|word| word == "config") {
         match args.get(2).map(|word| word.to_str().unwrap_or_default()) {
             Some("show" | "set" | "reset" | "-h" | "--help") => {}
-            // As in Redis, and as in the other groups of commands.
+            // Accept `config get` as in Redis, and `config list` as in the other command groups.
             Some("get" | "list") => drop(args.splice(2..3, ["show".into()])),
             None => args.push("show".into()),
             // `config --addr A set ...` must fail, and not look like a search for "set".
@@ -219,7 +220,8 @@ fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, c
             format!("unexpected argument {unknown:?}; pass a configuration file with --config");
         return Err(wrong_usage(table, &text));
     }
-    // Join only after a failed parse: the word after a switch may be a member's name or a file.
+    // Rewrite `--switch true` as `--switch=true` only after a failed parse, because the word after
+    // a boolean flag may also be a member's name or a file.
     let joined = with_values_of_switches(table, args);
     if joined.len() == args.len() {
         return Err(error);

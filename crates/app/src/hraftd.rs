@@ -91,8 +91,8 @@ pub(crate) fn run(args: &[OsString], version: &'static str) -> Result<(), Failur
     })
 }
 
-/// Adds the variable for each flag of `quorate serve` that the error `text` advises, because this
-/// command line does not accept those flags.
+/// For each `quorate serve` flag that the error `text` suggests, appends the equivalent environment
+/// variable, because hraftd's command line does not accept those flags.
 fn with_variables(text: String) -> String {
     let words = text.split(|it: char| !it.is_ascii_lowercase() && it != '-');
     let names = BTreeSet::from_iter(words.filter_map(|word| word.strip_prefix("--")));
@@ -153,7 +153,8 @@ impl Arguments {
     /// Adds the equivalent settings to `flags`. `given` has the settings from other sources.
     fn translate(&self, given: &Layers, flags: &mut Layer) -> Result<(), String> {
         let is_set = |name| given.get(name).is_some_and(|it| *it.source != Source::Default);
-        // hraftd would open every interface to anyone.
+        // hraftd listens on all interfaces by default. Do that only if a password and a cluster
+        // secret are set, and use loopback otherwise.
         let is_protected = is_set("password-file") && is_set("cluster-secret-file");
         let host = if is_protected { "0.0.0.0" } else { LOOPBACK };
         let default = |port| Address { host: host.to_owned(), port };
@@ -163,7 +164,8 @@ impl Arguments {
         flags.put("peer-listen", raft.to_string());
         flags.put(PEERS_AT_HTTP, "");
 
-        // Only one node of a host can have the fork's default port.
+        // Use the default Redis port of hraftd's Redis fork only together with the default HTTP
+        // port, because only one node per host can listen on that port.
         let port = self.get("redisPort").or((http.port == HTTP_PORT).then_some(REDIS_PORT));
         if let Some(port) = port {
             let port = port.parse().map_err(|_| format!("-redisPort {port} is not a port"))?;
@@ -200,7 +202,8 @@ impl NodeHooks for Arguments {
 mod tests {
     use super::*;
 
-    /// Returns the settings for the command line `line`, beside the variables `set`.
+    /// Returns the settings for the command line `line`, given that environment variables specify
+    /// the settings named in `set`.
     fn settings(line: &str, set: &[&'static str]) -> Result<String, String> {
         let args = Vec::from_iter(line.split(' ').map(OsString::from));
         let (mut variables, mut defaults) = (Layer::new(Source::Env), Layer::of_defaults(SERVE));

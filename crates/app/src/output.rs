@@ -69,8 +69,8 @@ impl<W: Write> Write for TrackedStdout<W> {
     }
 }
 
-/// Whether the output must be JSON, also when the command fails. False if the value is wrong, or if
-/// the output is a backup.
+/// Whether the output must be JSON, also when the command fails. False if `--output` is invalid, or
+/// if the command's FILE is `-`.
 pub(crate) fn is_for_programs(table: &'static CommandSpec, flags: &Layer) -> bool {
     if table.flag("output").is_none() || flags.get("file") == Some("-") {
         return false;

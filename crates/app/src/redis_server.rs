@@ -99,7 +99,8 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     let layers = |flags| serve::layers(flags, |name| std::env::var_os(name));
     config.complete(&layers(config.flags.clone())?).map_err(Failure::Usage)?;
     let mut settings = Settings::check(&layers(config.flags.clone())?)?;
-    // A cluster secret admits members without `requirepass`, so the cluster stores the password.
+    // With a cluster secret, nodes can join without knowing `requirepass`. Store the password in
+    // the cluster, so that those nodes require it too.
     if !settings.server.node.secret.is_empty()
         && let Some(password) = config.flags.get(REQUIREPASS)
     {
@@ -109,7 +110,8 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     allocator::tune();
     // Order matters: a process that `tune` executes must inherit the operator's umask.
     config.files.umask = private::make_new_files_private();
-    // Order matters: if Redis still has the port, it may also still write to its files.
+    // Order matters: check the ports before touching Redis' files. If Redis still listens on the
+    // port, it may also still write to those files.
     quorate_env::real::run(async { check_ports(&settings) })??;
     let _lock = config.files.lock().map_err(Failure::Other)?;
     let may_import = settings.server.node.entrance == JoinMode::Bootstrap;
@@ -205,7 +207,8 @@ impl NodeHooks for RedisNode<'_> {
             let (resp, _) = server.front_ends();
             let mut is_saved = false;
             if resp.saves_at_exit() {
-                // Order matters: the file must contain every acknowledged write.
+                // Order matters: finish the requests first, because the saved RDB file must contain
+                // every acknowledged write.
                 server.finish_requests().await;
                 is_saved = resp.save_at_exit().await;
                 self.has_last_save_failed.set(!is_saved);

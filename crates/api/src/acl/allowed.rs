@@ -43,8 +43,8 @@ fn in_tables(name: &[u8]) -> Option<RuleTarget> {
     let spec = command::lookup(container).filter(|spec| !spec.flags.has(Flags::INTERNAL))?;
     match name {
         None => Some(RuleTarget::Command(spec)),
-        // Releases without these commands accepted rules for any of their subcommands, so such
-        // rules must stay valid.
+        // Releases without CLUSTER, LATENCY, MODULE or SLOWLOG accepted rules for any subcommand of
+        // those commands, so such rules must stay valid.
         Some(name) => subcommand::find(spec.id, name).map(RuleTarget::Subcommand).or_else(|| {
             use crate::CommandId::{Cluster, Latency, Module, Slowlog};
             matches!(spec.id, Cluster | Latency | Module | Slowlog).then_some(RuleTarget::Missing)
@@ -80,8 +80,9 @@ impl AllowedCommands {
         Self { bits: vec![word; words].into(), first_args: Vec::new() }
     }
 
-    /// Ignores MODULE. Up to version 0.4.0, `-module` had no effect, and an administrator with that
-    /// rule must remain an administrator after an upgrade.
+    /// Returns true if all commands are allowed, ignoring MODULE. Up to version 0.4.0, `-module`
+    /// had no effect, and an administrator with that rule must remain an administrator after an
+    /// upgrade.
     pub(super) fn are_all(&self) -> bool {
         static REQUIRED: LazyLock<AllowedCommands> = LazyLock::new(|| {
             let mut required = AllowedCommands::all_or_none(true);

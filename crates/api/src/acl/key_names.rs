@@ -17,7 +17,7 @@ const KEYEVENT_CHANNELS: &[u8] = b"__keyevent@";
 pub struct ReadableKeys(Arc<StoredUser>);
 
 impl ReadableKeys {
-    /// Returns `None` if nothing must be hidden from `known`.
+    /// Returns the filter for the user `known`, or `None` if that user may read all keys.
     pub fn of(known: &Arc<StoredUser>) -> Option<Self> {
         (!known.user.reads_all_keys()).then(|| Self(Arc::clone(known)))
     }
@@ -56,7 +56,7 @@ impl ReadableKeys {
         found
     }
 
-    /// Removes the names of other keys from the `reply` of the command `id`.
+    /// Removes the names of keys that the user may not read from the `reply` of the command `id`.
     pub fn filter(&self, id: CommandId, reply: Reply) -> Reply {
         let mut reply = encoded::expand(reply);
         let Reply::Array(items) = &mut reply else { return reply };
@@ -78,7 +78,8 @@ impl ReadableKeys {
         reply
     }
 
-    /// Returns false if `message` is a keyspace notification about another key.
+    /// Returns false if `message` is a keyspace notification about a key that the user may not
+    /// read.
     pub fn shows_message(&self, message: &Message) -> bool {
         let channel = &message.topic.name;
         if suffix_of(channel, KEYEVENT_CHANNELS).is_some() {

@@ -25,9 +25,9 @@ pub async fn catch_up_for_login(
 /// Authenticates clients, using the password settings that this node was started with.
 #[derive(Clone, Default)]
 pub struct Authenticator {
-    /// The hash of the password of `default`, as long as that user has no record.
+    /// The hash of this node's configured password for `default`.
     password: Option<String>,
-    /// If true, the node's password grants all permissions even if `default` has a record.
+    /// If true, the node's password grants all permissions even if `default` is a stored ACL user.
     is_unlocked: bool,
 }
 
@@ -160,8 +160,8 @@ impl Authenticator {
         if matches!(of_node, Some(Caller::Free(AclVersion::TRUSTED))) {
             return of_node;
         }
-        // etcd's `root` often has the same password as `default`. Then `default` wins over users
-        // that have only roles.
+        // etcd's `root` often has the same password as `default`. In that case, the client is
+        // logged in as `default` instead of as a user whose permissions come only from roles.
         let holders = users.iter().filter(|known| {
             let has_it = known.user.digests().iter().any(|digest| is_same(digest, &given));
             has_it && known.user.is_on() && !(of_node.is_some() && known.user.has_only_roles())

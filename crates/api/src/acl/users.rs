@@ -89,9 +89,10 @@ impl Users {
 
     /// Returns the permissions of `known` for HTTP requests and etcd snapshots.
     ///
-    /// While `default` is a guest, a holder of the role `root` also gets the rules of `default`.
-    /// That user could obtain the same permissions by disabling authentication, which would expose
-    /// the cluster to all clients (`docs/design/etcd.md`).
+    /// While etcd authentication is enabled and `default` has no password, a holder of the role
+    /// `root` also gets the rules of `default`. That user could obtain the same permissions by
+    /// disabling authentication, which would expose the cluster to all clients
+    /// (`docs/design/etcd.md`).
     pub fn as_operator<'a>(&self, known: &'a StoredUser) -> Cow<'a, StoredUser> {
         let mut operator = Cow::Borrowed(known);
         if known.user.is_root()
@@ -114,7 +115,8 @@ impl Users {
             return own;
         }
         let root = self.get(ROOT).map(|known| &known.user).filter(|root| root.is_root());
-        // While `default` is a guest, `root` manages the members.
+        // While etcd authentication is enabled and `default` has no password, `root` manages the
+        // members.
         let operator = if default.is_guest() { root } else { Some(default) };
         let stored = operator.filter(|user| user.is_on() && !user.digests().is_empty());
         Some(stored.map(|user| user.digests().to_vec()).or(own).unwrap_or_default())
@@ -224,8 +226,9 @@ impl Users {
             }
         }
         if enabled > 0 && known.name == DEFAULT_USER && known.user.has_no_password() {
-            // The guest counts as a different user. Otherwise its connections would gain all
-            // permissions when `default` is given a password.
+            // While nobody can log in as `default`, it counts as a different user (a guest).
+            // Otherwise its open connections would gain all permissions when `default` is given a
+            // password.
             (known.user.is_guest, known.born) = (true, u64::MAX);
             known.acl_version = known.acl_version.and(enabled);
         }
@@ -467,7 +470,8 @@ mod tests {
             roster.set_password(b"node");
             assert_eq!(store_default(&roster, 11, "on nopass"), ["node"]);
             let default = Arc::clone(roster.users().get(DEFAULT_USER).unwrap());
-            // The version stays that of the applied user, which can be a guest.
+            // The node's password does not change the ACL version of the applied user. That version
+            // differs from the stored one while etcd authentication is enabled.
             assert_eq!(default.acl_version == AclVersion(11), enabled == 0);
             assert!(!default.user.is_guest() && !default.user.is_unrestricted());
             assert_eq!(store_default(&roster, 12, "on >stored"), ["stored"]);

@@ -13,8 +13,8 @@ use super::{Role, User};
 
 const READ: Access = Access { reads: true, writes: false };
 const WRITE: Access = Access { reads: false, writes: true };
-/// The maximum number of bytes of ranges in a confined lease renewal, because each renewal writes
-/// the user's ranges to the log again.
+/// The maximum total size of the user's permitted key ranges that are appended to a lease renewal.
+/// The size is limited because each renewal writes those ranges to the log again.
 const RENEWAL_BYTES_MAX: usize = 2048;
 
 /// Maps an internal variant that the arguments have selected, such as VKV.TXN_RO, back to the
@@ -28,8 +28,8 @@ fn named_in_rules(spec: &'static Spec) -> &'static Spec {
     })
 }
 
-/// Returns the access that a lease command needs to the lease's keys, and the keys to which the
-/// command is confined.
+/// Returns the access that a lease command needs to the lease's keys, and the key restriction that
+/// the command's arguments specify. Returns `None` if the command needs no access to keys.
 fn keys_of_lease(lease: Lease) -> Option<(Access, KeyRestriction)> {
     match lease {
         Lease::Revoke(_, within) | Lease::KeepAlive(_, within) => Some((WRITE, within)),

@@ -78,8 +78,8 @@ pub enum UploadRequest {
         cluster: String,
         /// The name of this node, used in the temporary file name.
         by: String,
-        /// For the root group and each shard, an index that the archive must reach, and a time up
-        /// to which no client write has followed that entry.
+        /// For the root group and each shard: the index of a log entry that the archive must
+        /// contain, and a time up to which the group has had no client write after that entry.
         ends: Vec<RecoveryPoint>,
         /// The channel on which the archive thread sends the result.
         done: oneshot::Sender<Result<(), String>>,

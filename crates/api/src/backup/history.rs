@@ -59,7 +59,7 @@ impl Schedule {
     }
 
     /// Checks that this schedule adds no unencrypted files to a location whose last backup is
-    /// encrypted, as a member would on which the operator has forgotten the key.
+    /// encrypted. That would happen if the operator forgot to configure the key on one member.
     ///
     /// # Errors
     /// The member must write nothing to the location. The text gives the reason.

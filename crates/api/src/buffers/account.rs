@@ -318,8 +318,8 @@ impl Charge {
         self.overdraft.is_some()
     }
 
-    /// Returns by how much an account's only charge may still grow within the pool's
-    /// [margin](Pool::margin).
+    /// Returns how many bytes this charge may still grow before its uncovered part exceeds the
+    /// pool's [margin](Pool::margin). The charge must be its account's only charge.
     pub fn margin_left(&self) -> usize {
         let debt = self.bytes.saturating_sub(self.account.balance.covered.load(Relaxed));
         self.account.pool.margin().saturating_sub(debt)

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 
 use super::state::QueuePosition;
 
-/// The number of reviews after a client's departure during which the newest requests get grants.
-/// These reviews take one second.
+/// For how many of the pool's periodic reviews the newest requests also get memory, after a client
+/// has given up. Together, these reviews last one second.
 const STORM_REVIEWS: u32 = 10;
-/// The maximum number of stale requests between two grants to the newest request.
+/// The maximum number of grants to clients that have already left which may delay the next grant to
+/// the newest request.
 const STALE_REQUESTS_MAX: u32 = 15;
 
 #[derive(Debug, Default)]
@@ -20,8 +21,8 @@ pub(super) struct GrantScheduler {
     storm_reviews_left: u32,
     /// The grants to the oldest request since the last grant to the newest request.
     oldest_grants: u32,
-    /// The number of grants since the last grant to the newest request whose client had already
-    /// left.
+    /// How many grants have gone to clients that had already left, since the last grant to the
+    /// newest request.
     stale_requests: u32,
 }
 
@@ -66,7 +67,8 @@ impl GrantScheduler {
 mod tests {
     use super::*;
 
-    /// Returns the first `count` of 100 requests that get memory. Those below `left` are stale.
+    /// Returns the first `count` of 100 requests that get memory. The clients of the requests at
+    /// queue positions below `left` have already left.
     fn grants(order: &mut GrantScheduler, count: usize, left: QueuePosition) -> Vec<QueuePosition> {
         let mut queue = BTreeMap::from_iter((0..100).map(|ticket| (ticket, ())));
         let grant = |_| {

@@ -12,8 +12,8 @@ use super::grant_order::GrantScheduler;
 use super::{OutputLimits, QUEUE_DIVISOR};
 use crate::limits::UNREAD_BYTES_FREE;
 
-/// A client that sends a request is stalled after this many reviews without progress, which take
-/// one second.
+/// A client that is sending a request counts as stalled after this many of the pool's periodic
+/// reviews without progress. Together, these reviews last one second.
 const STALL_REVIEWS: u32 = 10;
 /// The stall threshold for a client that reads its replies. The node sees only what the socket
 /// accepts, and the kernel buffers of both sides empty in bursts of up to 2 MB. A client that
@@ -86,9 +86,9 @@ pub(super) struct State {
     users: BTreeMap<Bytes, UserUsage>,
     queue: BTreeMap<QueuePosition, MemoryRequest>,
     pub(super) order: GrantScheduler,
-    /// The ticket and the account ID of the charge that overdraws the pool.
+    /// The queue position and the account ID of the charge that overdraws the pool.
     overdraft: Option<(QueuePosition, u64)>,
-    /// The source of account IDs and tickets.
+    /// The counter from which account IDs and queue positions are assigned.
     last_number: u64,
     /// A read was postponed or rejected since the last review.
     has_denied_read: bool,
@@ -235,7 +235,7 @@ impl State {
         is_admitted
     }
 
-    /// Adds `more` bytes to an account, or queues the request and returns its ticket.
+    /// Adds `more` bytes to an account, or queues the request and returns its queue position.
     pub(super) fn request(
         &mut self,
         balance: &Arc<AccountUsage>,
@@ -290,7 +290,8 @@ impl State {
         self.wakers.push(request.waker);
     }
 
-    /// Returns `None` while a request is queued, and then whether the request overdraws the pool.
+    /// Returns `None` while the request at the queue position `ticket` still waits for memory. Once
+    /// the memory is granted, returns whether the request overdraws the pool.
     pub(super) fn claim(&mut self, ticket: QueuePosition, waker: &Waker) -> Option<bool> {
         if let Some(request) = self.queue.get_mut(&ticket) {
             request.waker.clone_from(waker);
@@ -358,7 +359,8 @@ impl State {
             if entry.waiting == 0 || blocker == Some(**id) {
                 return entry.has_stalled_for(entry.stall_reviews());
             }
-            // Requests get the overdraft in turn, so only a read can need this client's memory.
+            // This client is itself waiting for memory. Waiting requests eventually get the
+            // overdraft, so evict the client only if a read has been denied memory.
             self.has_denied_read && entry.has_stalled_for(WAITING_STALL_REVIEWS)
         };
         let mut stalled = Vec::from_iter(self.entries.iter().filter(is_stalled));

@@ -200,8 +200,8 @@ fn random_clients_never_deadlock_on_the_pool_and_only_hung_clients_are_evicted()
             if below(20) == 0 {
                 pool.review();
             }
-            // The covered memory, the debt of reads, the reply that crossed the limit, and the
-            // overdraft.
+            // The bound is the sum of the covered memory and the debt of reads (each up to the
+            // limit), the reply that crossed the limit, and the overdraft.
             assert!(pool.used() <= 2 * pool.limit() + 2 * SIZE_MAX, "seed {seed}: {}", pool.used());
         }
         drop(clients);

@@ -12,8 +12,9 @@ pub enum Routing {
     /// The shard that owns the command's keys, which must have one scope. This is the default for a
     /// command that declares keys.
     Keys,
-    /// Like `Keys`, for a write that affects each key independently. If all keys belong to a spread
-    /// cache, the router divides the command, or a transaction of such commands, by its keys.
+    /// Like `Keys`, for a write that affects each key independently. If all keys are cache keys in
+    /// a namespace that is divided by hash slots, the router splits the command, or a transaction
+    /// of such commands, among the shards that own the keys.
     CacheWrite,
     /// Each shard that owns some of the keys receives the command with only those keys. A divided
     /// write also counts as a `CacheWrite` in a transaction.
@@ -64,7 +65,8 @@ pub enum Merge {
     Values,
     /// The key of one shard, which is chosen at random in proportion to its number of keys.
     RandomKey,
-    /// Pages of `SCAN`, which continue at the lowest cursor.
+    /// Each reply is a page of `SCAN`. The merged page continues at the lowest of the shards'
+    /// cursors.
     Scan,
     /// Pages of `KV.LIST`, which are merged in byte order.
     Page,

@@ -2,8 +2,9 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Merge, Routing, Spec};
 
-/// Scripts cannot call these commands, because the front-end supplies the user's key permissions,
-/// and because a stored reply would make the evaluation of queries part of the format.
+/// Creates the table row of a search command. Scripts cannot call search commands, because the
+/// front-end supplies the user's key permissions, and because a script's stored reply would make
+/// query evaluation part of the cluster format.
 const fn row(id: Id, name: &'static str, arity: i32, cost: Cost) -> Spec {
     Spec::data(id, name, arity, Family::Search, Format(5), cost).flags(Flags::NO_SCRIPT)
 }

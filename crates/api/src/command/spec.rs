@@ -137,8 +137,8 @@ impl Flags {
     /// The command moves values to other keys or databases, which invalidates earlier estimates of
     /// a key's size.
     pub const RENAMES: Self = Self(1 << 30);
-    /// The command may add data, but queue consumers need it to take jobs. A full store therefore
-    /// allows the command until the reserved space is exhausted.
+    /// The command may add data, but queue consumers need it to take jobs. A node whose memory or
+    /// disk is full therefore allows the command until the reserved space is exhausted.
     pub const DRAINS: Self = Self(1 << 31);
     /// The write builds a new version of a stored value, even if it changes only a few bytes.
     pub const REWRITES: Self = Self(1 << 32);
@@ -309,14 +309,15 @@ impl Spec {
         self.flags.has(Flags::DENYOOM) && !self.flags.has(Flags::DRAINS)
     }
 
-    /// Like `needs_free_space`, but also considers the arguments. For example, a full store renews
-    /// a lease but refuses to grant one.
+    /// Like `needs_free_space`, but also considers the arguments. For example, a node whose memory
+    /// or disk is full renews a lease but refuses to grant one.
     pub fn needs_free_space_for(&'static self, args: Args<'_>) -> bool {
         self.needs_free_space()
             && (self.family != Family::Versioned || self.asked_for(args).needs_free_space())
     }
 
-    /// True for a write that may add to the data, even if a full store allows it.
+    /// True for a write that may add data, including writes that are allowed while the memory or
+    /// the disk is full.
     pub fn may_grow(&self, args: Args<'_>) -> bool {
         let creates =
             |word: &[u8]| word.get(..6).is_some_and(|it| it.eq_ignore_ascii_case(b"CREATE"));

@@ -92,9 +92,9 @@ impl Spec {
     }
 }
 
-/// The variant of VKV.TXN, VKV.LEASE or VKV.IMPORT for these arguments: a read, a write that a full
-/// store allows, or the command itself. Arguments that don't parse make a VKV.TXN or VKV.LEASE a
-/// read, which reports the error.
+/// Returns the variant of VKV.TXN, VKV.LEASE or VKV.IMPORT for these arguments: a read, a write
+/// that is allowed while the memory or the disk is full, or the command itself. A VKV.TXN or
+/// VKV.LEASE with malformed arguments becomes a read, which reports the error.
 pub(super) fn asked_for(id: Id, args: Args<'_>) -> Id {
     if id == Id::VkvTxn {
         return match parse::shape(args, TxnLimits::HIGHEST) {

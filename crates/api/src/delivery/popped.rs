@@ -75,7 +75,8 @@ impl BlockingPop {
                     options.filter(|at| args.at(*at).eq_ignore_ascii_case(name)).last()
                 };
                 let mut ids = args.iter_from(spec.key_positions(args).last()? + 1);
-                // Other reads include entries that were already pending, and that remain so.
+                // With CLAIM or an ID other than `>`, XREADGROUP returns entries that were already
+                // pending. Those entries must stay pending, so the read is not undone.
                 if option(b"CLAIM").is_some() || ids.any(|id| id != b">") {
                     return None;
                 }

@@ -24,7 +24,8 @@ const OF_GROUP: [(&str, Getter); 10] = [
     ("engine_runs", |it| it.engine_runs),
 ];
 
-/// Gauges for each shard's part of a sum. They have their own names, so that no query counts twice.
+/// Gauges for each shard's part of a total. Their names differ from those of the totals, so that a
+/// Prometheus sum does not count both the parts and the total.
 const PARTS: [(&str, &str, Getter); 2] = [
     ("shard_keys", "Number of keys in each shard.", Status::keys),
     (
@@ -48,8 +49,8 @@ pub(super) fn describe(figures: &mut Figures, status: &Status) {
     }
     for ShardStatus { shard, member, known, .. } in &status.shards {
         let mut add = |name, label, number| figures.add_of_shard(name, label, *shard, number);
-        // If all nodes of a shard are down, only nodes without a replica of the shard can report
-        // that.
+        // Report this metric even without a local replica: if all replicas of a shard are down,
+        // only other nodes can report that the shard has no leader.
         add("has_leader", None, (known.leader != 0).into());
         let Some(own) = member else { continue };
         for (name, read) in OF_GROUP.into_iter().chain(PARTS.map(|(name, .., read)| (name, read))) {

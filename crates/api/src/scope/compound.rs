@@ -73,8 +73,9 @@ impl Namespaces {
     /// Returns the smallest range of slots that covers a transaction's commands, which must share
     /// one slot, and its watched keys. A shard that owns the range checks all watches atomically.
     ///
-    /// Returns `None` for a script, which could access every slot of the range, and for an
-    /// idempotency key, whose retry could be rejected after a split although it was applied.
+    /// Returns `None` if the transaction has a script, which could access every slot of the range.
+    /// Also returns `None` if the transaction has an idempotency key, because a retry after a split
+    /// could be rejected although the first attempt was applied.
     pub fn range_with_watches(&self, transaction: &Transaction) -> Option<FullScope> {
         self.watched_range(&queued(transaction))
     }
@@ -165,9 +166,10 @@ impl Namespaces {
         Ok(found.or_else(without_keys).unwrap_or(FullScope::ROOT))
     }
 
-    /// Returns the scope of an import's transaction, which has all slots between those of its keys.
-    /// The import knows the shard map, and a transaction for each slot would cost a commit for
-    /// every few keys. Import commands and flushes apply only to the group that has these keys.
+    /// Returns the scope of an import's transaction: the slot range from its lowest to its highest
+    /// key slot. The import knows the shard map, and a transaction for each slot would cost a
+    /// commit for every few keys. Import commands and flushes in the transaction apply only to the
+    /// Raft group that owns the transaction's keys.
     pub(super) fn scope_of_import<'a>(
         &self,
         queued: &TransactionRef<'_, impl TransactionCalls<'a>>,
@@ -208,7 +210,8 @@ impl Namespaces {
                     "Script attempted to access a key, but was called without keys: with shards, \
                      pass it a key of the same slot",
                 ),
-                // A stale read can reach a replica from before the namespace was spread.
+                // A stale read can reach a lagging replica whose namespace is not yet divided by
+                // hash slots.
                 (_, Scope::Whole) if own.namespace == other.namespace => return Ok(()),
                 (Scope::Slots { .. }, Scope::Slots { .. }) => {
                     cross_slot("Script attempted to access keys that do not hash to the same slot")

@@ -5,7 +5,7 @@ use super::Scope;
 use crate::namespace::NamespaceId;
 use crate::slot::SLOTS;
 
-/// The numbers that encode scopes without slots.
+/// The values that encode the scopes that are not slot ranges. They are above all slot numbers.
 const DATABASES: u16 = SLOTS;
 const ROOT: u16 = SLOTS + 1;
 const SHARD: u16 = SLOTS + 2;
@@ -41,8 +41,8 @@ impl Scope {
 impl FullScope {
     /// The data of the root group.
     pub const ROOT: Self = Scope::Root.within(NamespaceId::DEFAULT);
-    /// The bit in the first of the [numbers](FullScope::numbers) that announces a namespace and a
-    /// version. Cluster format 4 never sets this bit.
+    /// The bit in the first of the [numbers](FullScope::numbers) that is set if a namespace and a
+    /// version follow in the encoding. Cluster format 4 never sets this bit.
     pub const QUALIFIED: u16 = 0x8000;
 
     /// Returns the smallest scope that contains both scopes, with the version of `self`.

@@ -36,7 +36,7 @@ fn a_command_goes_to_the_shard_that_has_all_keys_which_it_can_access() {
         (0, "MOVE a 1", "1"),
         (0, "SWAPDB 1 2", "1"),
         (0, "RENAME q:a q:mail", "2"),
-        // Two spaces enclose an empty key.
+        // The two consecutive spaces in the command produce an empty key.
         (0, "EVAL s 2  q:a", "2"),
         (0, "EVAL s 1  argument", "1"),
         (0, "RENAME  q:a", "SeveralSlots"),

@@ -98,7 +98,8 @@ mod tests {
             [["a", "b", "c", "d", "e"], ["0", "1", "BY", "*", "b"], ["a", "BY", "*", "b", "c"]]
         {
             let args = OwnedArgs::new(["name"].iter().chain(&words));
-            // A split examines the existing indexes instead of past FT.CREATE commands.
+            // FT.CREATE is exempt, because the check before a split examines the existing indexes
+            // instead of counting past FT.CREATE commands.
             for spec in command::all().filter(|spec| !may_refuse(spec) && spec.id != Id::FtCreate) {
                 assert!(!refuses(0, spec, args.as_args()), "{}", spec.name);
             }

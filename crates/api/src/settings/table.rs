@@ -45,7 +45,7 @@ pub const ALL: &[Definition] = &[
     TRACKING_TABLE_MAX_KEYS,
 ];
 
-/// The memory limit. Even an empty node needs the minimum.
+/// The memory limit. The flag has a minimum, because even an empty node uses some memory.
 pub const MAX_MEMORY: Definition = Definition::flag(
     "max-memory",
     "SIZE",
@@ -111,7 +111,7 @@ pub const BUSY_REPLY_THRESHOLD: Definition = Definition::flag(
 .kind(Kind::Milliseconds)
 .default("5000");
 
-/// The connection limit. The maximum exceeds the number of ports on any machine.
+/// The connection limit. The largest accepted value exceeds the number of ports on any machine.
 pub const MAX_CONNECTIONS: Definition = Definition::flag(
     "max-connections",
     "NUMBER",

@@ -17,7 +17,8 @@ use crate::slot::SLOTS;
 /// Before the first split, the map is empty and the root group stores all keys.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ShardMap {
-    /// Shard 1 comes first. All records share the table `namespaces`.
+    /// The keys that each shard owns, starting with shard 1. All records share the table
+    /// `namespaces`.
     shards: Vec<Ownership>,
     namespaces: Arc<Namespaces>,
     /// The shard of each slot of the default namespace.

@@ -54,7 +54,7 @@ impl KeySet {
             let overlapping = outer.namespaces.overlapping(&inner.namespaces, inner.namespace);
             overlapping.iter().all(|namespace| *namespace == outer.namespace)
         };
-        // Filtering joins adjacent ranges.
+        // `filter` merges adjacent slot ranges, so that equal sets compare equal.
         self.slots.filter(|_| true) == other.slots.filter(|_| true)
             && self.has_databases == other.has_databases
             && self.namespace == other.namespace
@@ -123,7 +123,8 @@ pub struct Split {
     /// The cluster's namespace table before the split. The split of the root group chooses the
     /// first table.
     pub namespaces: Arc<Namespaces>,
-    /// The parent's [version](Ownership::version) before the split, which an adoption restores.
+    /// The parent's [version](Ownership::version) before the split. The version is restored if the
+    /// parent takes back the keys of a lost new shard.
     pub parent_version: u32,
 }
 
@@ -197,7 +198,8 @@ impl Split {
         has_all_slots && self.namespaces.of_key(prefix.db(), prefix.bytes()) == parent.namespace
     }
 
-    /// Returns the parent's record from before the split, given its record `left` after SPLIT.
+    /// Returns the record that the parent had before the split, given its record `left` after the
+    /// split.
     pub fn revert(&self, left: &Ownership) -> Ownership {
         let has_moved = |slot| self.prefixes.is_empty() && self.slots.contains(slot);
         Ownership {

@@ -62,7 +62,8 @@ fn invalidations_count_in_the_buffer_pool_and_stay_below_its_ceiling() {
     let queue = Invalidations::new(&pool);
     queue.push(long.clone());
     assert_eq!(pool.used(), long.weight());
-    // Many small accounts of different users leave nothing that could cover the queue.
+    // Fill the buffer pool with many small accounts of different users, so that the pool has no
+    // memory left for the queue.
     let small = |user: usize| pool.internal_account(user.to_string().into()).charge(128 << 10);
     let others = Vec::from_iter((0..pool.ceiling() / (128 << 10)).map(small));
     queue.push(long);

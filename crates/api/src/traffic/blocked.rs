@@ -1,5 +1,6 @@
-//! Remembers blocked commands for observers that start later. An idle worker can wait for several
-//! queues during an entire watch, and a split between those queues would break the worker.
+//! Remembers blocked commands for traffic observers that start later. An idle job worker can stay
+//! blocked on several queues for the entire observation, and a split that separated those queues
+//! would break the worker.
 
 use std::sync::PoisonError;
 

@@ -16,8 +16,8 @@ use crate::{Answer, Error, Idempotency, OwnedCall};
 /// The number of attempts before a request's failure is reported. A node holds each attempt while a
 /// leader is being elected, so a few attempts are enough.
 const ATTEMPTS: u32 = 4;
-/// The number of attempts to withdraw a waiter that has left. If all attempts fail, the waiter's
-/// key stays until its lease ends or its owner releases it.
+/// The number of attempts to delete the key of a client that has stopped waiting for a lock. If all
+/// attempts fail, the key stays until its lease ends or its owner releases it.
 const WITHDRAWAL_ATTEMPTS: u32 = 60;
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -108,13 +108,13 @@ impl<C: Client> RetryingClient<C> {
         self.run_with(request, RetryPolicy::for_client, ATTEMPTS).await
     }
 
-    /// Executes the withdrawal of a waiter that has left.
+    /// Executes the request that deletes the key of a client that has stopped waiting for a lock.
     pub(super) async fn withdraw<R: Request>(&self, request: &R) -> Result<R::Response, Failure> {
         self.run_with(request, RetryPolicy::for_undo, WITHDRAWAL_ATTEMPTS).await
     }
 
-    /// Gives a write an idempotency key. Otherwise a copy that arrived late could bring back the
-    /// key of a released lock.
+    /// Executes `request` with retries. A write gets an idempotency key, because a delayed
+    /// duplicate could otherwise recreate the key of a released lock.
     async fn run_with<R: Request>(
         &self,
         request: &R,

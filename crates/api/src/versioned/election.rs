@@ -97,7 +97,8 @@ impl<C: Client> Observer<C> {
             match poll_fn(|cx| watcher.poll_notice(cx)).await {
                 Notice::Events { events, .. } => self.events = events.into(),
                 Notice::Created { .. } | Notice::Progress { .. } => {}
-                // Without a leader the read fails, and the client can ask another node.
+                // Dropping the watcher makes the next step read the election's leader again. If the
+                // node has no Raft leader, that read fails, and the client can try another node.
                 Notice::Compacted { .. } | Notice::NoLeader => self.watcher = None,
                 Notice::Cancelled { reason, .. } => return Err(Error::not_applied(reason).into()),
                 Notice::Ended(error) => return Err(error.into()),

@@ -126,7 +126,8 @@ impl Future for AcquireFuture {
                 Error::unknown("the node was shut down before it answered").into()
             ));
         };
-        // Confirm that the result has arrived, or the task would give up a lock that is held.
+        // Confirm that the result has arrived. Otherwise the acquiring task would assume that the
+        // caller has left, and release the lock.
         receipt.send(()).unwrap_or_default();
         Poll::Ready(result)
     }
@@ -138,7 +139,8 @@ async fn contend<C: Client>(
     mut asker: oneshot::Sender<LockHandoff>,
 ) {
     let (receipt, received) = oneshot::channel();
-    // Order matters: this write is never abandoned, or it could arrive after its withdrawal.
+    // Order matters: always wait for this write to finish, even if the caller leaves. Otherwise the
+    // write could be applied after the request that deletes the key.
     let (entry, is_first) = match QueueEntry::write(&requester, &claim).await {
         Ok(taken) => taken,
         Err(failure) => return drop(asker.send((Err(failure), receipt))),
@@ -165,7 +167,8 @@ async fn contend<C: Client>(
         // Delete the key before replying, because the reply tells the caller that it has no claim.
         Some(Ok(AcquireResult::TimedOut)) => {
             Some(requester.run(&withdrawal).await.map(|done| match done.responses.first() {
-                // The key became the oldest just in time, so the withdrawal has kept it.
+                // The key became the oldest in the queue just before the deletion, so the
+                // transaction has kept the key and the lock is held.
                 Some(OpResponse::Txn(it)) if it.succeeded => entry.held_at(done.revision),
                 _ => AcquireResult::TimedOut,
             }))
@@ -251,8 +254,9 @@ impl QueueEntry {
         }
     }
 
-    /// Deletes the key, unless another claim with the same lease may rely on it: a later one that
-    /// has written it again, or an earlier one that may have been told that it holds the lock.
+    /// Builds a transaction that deletes this claim's key, unless another claim with the same lease
+    /// may rely on the key: a later claim that has written the key again, or an earlier claim that
+    /// may have been told that it holds the lock.
     fn withdrawal(&self) -> Txn {
         let mut withdraw = delete(&self.key);
         if self.written != self.token {
@@ -274,7 +278,8 @@ async fn deletion(client: &impl Client, key: Bytes, revision: i64) -> Result<(),
     loop {
         match poll_fn(|cx| watcher.poll_notice(cx)).await {
             Notice::Created { .. } | Notice::Progress { .. } => {}
-            // Without a leader the next read fails, and the client can ask another node.
+            // The caller reads the queue again. If the node has no Raft leader, that read fails,
+            // and the client can try another node.
             Notice::Events { .. } | Notice::Compacted { .. } | Notice::NoLeader => return Ok(()),
             Notice::Cancelled { reason, .. } => return Err(Error::not_applied(reason).into()),
             Notice::Ended(error) => return Err(error.into()),

@@ -97,7 +97,7 @@ pub fn txn_within(args: Args<'_>, limits: TxnLimits) -> ParseResult<Txn> {
 /// What a node must know to admit and route a transaction.
 #[derive(Default)]
 pub(crate) struct TxnSummary {
-    /// The lowest limit per branch that allows the transaction.
+    /// The lowest value of `max-txn-ops` that allows the transaction.
     pub(crate) length: usize,
     pub(crate) has_puts: bool,
     pub(crate) has_deletes: bool,
@@ -431,7 +431,8 @@ impl<'a> ArgParser<'a> {
         Err(Refusal::TooManyOps)
     }
 
-    /// Scans one operation. The length of `shape` becomes that of its longest nested transaction.
+    /// Scans one operation, and records in `shape` whether it puts or deletes. A nested transaction
+    /// raises `shape.length` to its own length, if that is greater.
     fn add_op_to(&mut self, shape: &mut TxnSummary, depth: usize) -> ParseResult<()> {
         if self.takes("TXN") {
             let nested = self.shape(depth + 1)?;

@@ -80,7 +80,8 @@ fn wants_json(layers: &Layers) -> Result<bool, Failure> {
     Ok(output.unwrap_or(false))
 }
 
-/// Prints `facts`. Tables show sizes with units, and JSON has exact byte counts.
+/// Prints the named output fields in `facts`. Tables show sizes with units, and JSON has exact byte
+/// counts.
 fn show(facts: &[(&str, Value)], json: bool, out: &mut dyn Write) -> Result<(), Failure> {
     let shown = facts.iter().map(|(name, value)| match (*name, value.as_u64().filter(|_| !json)) {
         ("bytes", Some(bytes)) => ("size", size::rounded(bytes).into()),
@@ -145,7 +146,8 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
         BackupLocation::S3(location) => {
             let target = Target::of(&layers, &location, keys.clone())?;
-            // If the node has a problem, the request for the backup reports it.
+            // Ignore a failure here, because the request for the backup reports any problem of the
+            // node.
             let node = executor.run(server.ask(&env, "GET /v1/node", &Value::Null)).ok();
             let bytes = node.and_then(|node| node.pointer("/engine/payload_bytes")?.as_u64());
             let (bytes, stop) = (bytes.unwrap_or(GUESSED_BYTES), on_signals()?);

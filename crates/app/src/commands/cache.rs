@@ -56,7 +56,8 @@ async fn remove(
 ) -> Result<(), Failure> {
     let (removed, confirmation) = (selected(layers)?, Confirmation::of(layers)?);
     let mut left = ask(cluster, &operations::caches()).await?.document.prefixes.0;
-    // After a typing error, the operator would believe that the keys are protected.
+    // Reject a prefix that is not in the cache list. After a typo, the operator would otherwise
+    // believe that the keys are protected from eviction.
     if let Some(unlisted) = removed.iter().find(|prefix| !left.contains(prefix)) {
         return Err(Failure::other(format!(
             "{unlisted} is not in the cache list, so nothing was changed: see `quorate cache list`"
@@ -85,7 +86,8 @@ async fn remove(
         }
         consequences.push(warning);
     }
-    // Without `force`, the cluster also rejects the second of two removals that empty the list.
+    // Without `force`, the cluster rejects a removal that empties the cache list. That also catches
+    // two concurrent removals that empty the list only together.
     let force = match confirmation {
         Confirmation::DryRun => return show_dry_run(&consequences, output, out),
         Confirmation::Given => true,

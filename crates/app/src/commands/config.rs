@@ -35,7 +35,8 @@ struct Members {
     through: NodeEndpoint,
     /// The name and the request timeout of each member.
     all: Vec<(String, Duration)>,
-    /// The version of a cluster-wide change, for each member that supports such changes.
+    /// The version number to send with a cluster-wide settings change, for each member that
+    /// supports such changes.
     versions: BTreeMap<String, u64>,
 }
 
@@ -187,7 +188,8 @@ impl Members {
         if let Some(error) = replies.pointer("/replies/0/error").and_then(Value::as_str) {
             return Err(Failure::other(error));
         }
-        // Other members may not have applied it yet, but all will.
+        // Read the settings only from the contacted node. Other members may not have applied the
+        // change yet, but they all will.
         let own = self.through.ask(&self.cluster.env, "GET /v1/settings", &Value::Null).await;
         let own = own.and_then(|it| serde_json::from_value(it).map_err(|it| it.to_string()));
         let own: Settings = own.map_err(|why| {

@@ -19,7 +19,7 @@ use crate::settings::layers::{Layer, Layers, items, truth};
 use crate::settings::tool::saved;
 use crate::settings::{path, tls, tool};
 
-/// Paths that refer to another file in each process.
+/// Paths that refer to a different file in each process.
 const PER_PROCESS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc"];
 
 /// Runs `connection save`, `connection show` or `connection forget`.

@@ -280,7 +280,8 @@ fn disk(dir: &Path) -> Vec<Finding> {
     let mut findings = vec![measured];
     if let Ok(stat) = rustix::fs::statvfs(dir) {
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-        // Programs may match the name of a finding, and this one is released.
+        // Keep the name `room in ...`: released versions use it, and programs may match the names
+        // of findings.
         findings.push(rules::free_space(&format!("room in {}", dir.display()), free));
     }
     findings

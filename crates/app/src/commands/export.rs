@@ -25,7 +25,8 @@ use crate::output::{self, Output};
 use crate::settings::layers::Layer;
 use crate::settings::{self, tool};
 
-/// Without these steps, a server's next start silently returns to the data before the migration.
+/// The instructions for loading the export into a server with AOF enabled. Without those steps, the
+/// server's next start silently reloads its data from before the migration.
 const APPEND_ONLY_NOTE: &str = "a server with `appendonly yes` ignores this file, and loads its \
     old append-only file. Start the server with --appendonly no, run CONFIG SET appendonly yes, \
     and wait for the rewrite to finish before any restart";

@@ -281,12 +281,14 @@ fn has_spare(view: &Membership) -> bool {
     view.members.iter().any(|it| it.spare && it.alive && policy.may_vote_in(it.zone_name()))
 }
 
-/// Returns a message if `member` has caught up, but the policy keeps it out of the root's voters.
+/// Returns a message if `member` has caught up, but the policy keeps it from voting in the root
+/// group.
 async fn kept_as_spare(watch: &Poller<'_>, member: &Member, name: &str) -> Option<String> {
     if !member.spare || member.replaces.is_some() {
         return None;
     }
-    // Nodes that report spares also serve this route. After a failure, the caller tries again.
+    // Every version that reports spares also serves the shard list. After a failure, the caller
+    // tries again.
     let listed = watch.view(&operations::shards()).await?;
     Some(if listed.voting_shards(&member.id).is_empty() {
         format!("{name} is a spare: it votes when the policy needs it")
@@ -366,7 +368,8 @@ async fn ask_member<T: DeserializeOwned>(
     response.ok().map(|response| response.document)
 }
 
-/// Returns the members as a node knows them locally, because `trouble` prevents a better view.
+/// Returns the member list from one node's local status. This is the fallback when the request for
+/// the cluster's member list has failed with the error `trouble`.
 fn as_known_to(node: Response<Node>, trouble: &str) -> Response<Membership> {
     let Node { id, members, policy, .. } = node.document;
     let json = json!({
@@ -386,8 +389,8 @@ async fn list(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    // Without a leader it is important to see which members are missing. Then the node's own
-    // knowledge is shown.
+    // Without a leader the request fails, but the operator needs to see which members are
+    // unreachable. Fall back to the contacted node's local view.
     let (response, trouble) = match server.call(env, &operations::members()).await {
         Ok(response) => (response, None),
         Err(trouble) => match server.call(env, &operations::node()).await {
@@ -460,7 +463,7 @@ fn lines(view: &Membership, shards: &ShardList) -> Vec<String> {
     lines
 }
 
-/// Adds a column after that of the addresses, if any member has a zone.
+/// Adds a ZONE column after the address column, if any member has a zone.
 pub(crate) fn add_zones(headings: &mut Vec<&str>, rows: &mut [Vec<String>], zones: &[&str]) {
     if zones.iter().any(|zone| !zone.is_empty()) {
         headings.insert(2, "ZONE");

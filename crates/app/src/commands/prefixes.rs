@@ -41,8 +41,9 @@ impl<'a> PrefixArgs<'a> {
         Self { prefixes: values("prefix"), databases: values("database") }
     }
 
-    /// Returns the sorted, distinct prefixes, or an empty list if neither flag is given.
-    /// `--database` alone names entire databases, and otherwise the database of the prefixes.
+    /// Returns the sorted, distinct prefixes, or an empty list if neither flag is given. Without
+    /// `--prefix`, `--database` selects entire databases. With `--prefix`, it specifies the
+    /// database of the prefixes.
     ///
     /// # Errors
     /// A value is invalid or exceeds a limit, or prefixes are combined with several databases.

@@ -49,7 +49,8 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// would suggest that the cluster does not depend on it.
 pub(crate) const SHARD_VOTER: &str = "shard-voter";
 
-/// Formats the list. The changes come last, where they stay in view below a hundred shards.
+/// Formats the shard list. The splits and moves in progress come last, so that they stay on the
+/// screen even after a table of a hundred shards.
 fn lines(ShardList { seen_by, shards, layout }: &ShardList) -> Vec<String> {
     let mut lines = vec!["no shards: one Raft group has all keys".to_owned()];
     if !shards.is_empty() {

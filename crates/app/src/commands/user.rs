@@ -145,7 +145,8 @@ fn change(layers: &Layers, nodes: &mut Cluster, user: &User) -> Result<Option<St
         return Err(Failure::usage("pass only one of --generate-password and --new-password-file"));
     }
     let is_own = query(nodes, "WHOAMI")? == user.name;
-    // A generated password would be lost if the reply to the change were lost.
+    // Users may not generate a password for themselves: if the reply to the change were lost, the
+    // password would be lost too, and the user would be locked out.
     if is_own && (generates || !rules.is_empty() || layers.is_on("disconnect")?) {
         return Err(Failure::other(
             "changing your own user could lock you out, so only --new-password-file is allowed; \

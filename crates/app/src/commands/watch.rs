@@ -29,7 +29,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 /// The result of one round: for each member its own report, or the reason why there is none.
 #[derive(Debug)]
 struct PollResult {
-    /// The report that names the members.
+    /// The status report from which the member list was taken.
     from: Report,
     rows: Vec<MemberRow>,
     /// The rates since the round before; `None` in the first one.

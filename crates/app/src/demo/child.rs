@@ -100,9 +100,10 @@ fn follow_orders(orders: watch::Sender<ControlMessage>, speed: &watch::Sender<Sp
         orders.send_replace(next);
     };
     std::iter::from_fn(next_orders).for_each(follow);
-    // The shutdown has time limits, which must not be slowed down.
+    // Restore the normal clock speed, so that the timeouts of the shutdown are not slowed down.
     follow(ControlMessage::default());
-    // Order matters: `stops_all` must be true when the signal arrives.
+    // Order matters: close the control channel, which makes `stops_all` true, before sending
+    // SIGTERM.
     drop(orders);
     tracing::info!("standard input has ended");
     if let Err(error) = kill_process(getpid(), Signal::TERM) {

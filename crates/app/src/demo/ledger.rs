@@ -147,8 +147,8 @@ impl WriteTracker {
         Some(lost)
     }
 
-    /// Stops checking old writes that have been read back. Returns the number below which all must
-    /// be deleted, if that is due.
+    /// Stops checking old writes that have been read back. If enough of them have accumulated,
+    /// returns the sequence number below which the caller must delete all writes.
     pub(super) fn begin_trim(&mut self) -> Option<u64> {
         let is_open = |status: &WriteStatus| {
             matches!(status, WriteStatus::Pending | WriteStatus::Acknowledged)

@@ -108,7 +108,7 @@ impl Node {
         command.arg("--data-dir").arg(&dir);
         command.arg("--max-memory").arg(plan.max_memory_bytes.to_string());
         command.args(entrance).args(plan.shards.map(|shards| format!("--shards={shards}")));
-        // The user's settings for other nodes must not affect these.
+        // The user's environment variables for `quorate serve` must not affect the demo's nodes.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with(SERVE.env_prefix) {
                 command.env_remove(name);

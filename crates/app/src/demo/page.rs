@@ -46,7 +46,8 @@ pub(super) async fn serve(env: Env, mut listener: Box<dyn Listener>, drill: Shar
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        // Each connection holds a reference.
+        // Each connection holds a reference to `page`, so the reference count limits the
+        // connections.
         if Rc::strong_count(&page) > CONNECTIONS_MAX {
             continue;
         }

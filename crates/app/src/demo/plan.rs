@@ -136,8 +136,8 @@ impl DemoConfig {
         format!("{}:{}", Ipv4Addr::LOCALHOST, self.port(number))
     }
 
-    /// The flags for a new node. The first one bootstraps the cluster, unless there are nodes of an
-    /// older cluster: a second cluster beside it would be useless.
+    /// Returns the bootstrap or join flags for a node. Node 1 bootstraps the cluster, unless only
+    /// other nodes remain from an earlier run: a second cluster beside theirs would be useless.
     pub(super) fn entrance(&self, number: usize) -> Vec<String> {
         if number == 1 && (self.found.is_empty() || self.found.contains(&1)) {
             return vec!["--bootstrap".to_owned()];

@@ -68,7 +68,8 @@ pub(super) async fn clean_up(env: &Env, drill: &SharedDemo) {
 /// Writes to every node that believes it leads, as clients on both sides of a partition would.
 async fn keep_writing(env: Env, drill: SharedDemo) {
     let mut last = Instant::now();
-    // Each write that waits for a node holds a reference.
+    // Each pending write holds a clone of its node's `Rc`, so the reference count tracks the
+    // pending writes per node.
     let mut waiting: BTreeMap<String, Rc<()>> = BTreeMap::new();
     loop {
         sleep(LOOK_PAUSE).await;

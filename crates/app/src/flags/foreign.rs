@@ -39,8 +39,8 @@ const NAMES: &[(&[&str], &str, &str)] = &[
     (&["cacert"], "tls-ca", ""),
 ];
 
-/// The variable that sets the default of `protected-mode`, which Redis' images compile into their
-/// server.
+/// The environment variable that sets the default of `protected-mode`. Redis' container images
+/// compile that default into their server instead.
 pub(crate) const PROTECTED_MODE_VARIABLE: &str = "QUORATE_REDIS_PROTECTED_MODE";
 
 /// Patterns for the directives that change neither replies nor access in Quorate: persistence,

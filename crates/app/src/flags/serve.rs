@@ -1,8 +1,8 @@
 //! Defines the flags and help of `quorate serve`, grouped by topic.
 //!
-//! A row with [`Flag::sets`] is the whole definition of a startup setting. [`Flag::setting`] gives
-//! a runtime setting, whose row is in [`quorate_api::settings`], its position in the help.
-//! [`crate::settings`] reads the remaining flags, which must be validated together.
+//! A row with [`Flag::sets`] is the whole definition of a startup setting. A runtime setting is
+//! defined in [`quorate_api::settings`], and its [`Flag::setting`] row only determines its position
+//! in the help. [`crate::settings`] reads the remaining flags, which must be validated together.
 
 use std::ops::RangeInclusive;
 

@@ -171,9 +171,9 @@ impl Flag {
         Self { is_per_node: true, ..self }
     }
 
-    /// Marks a part of the backup destination, which SIGHUP reloads but no request can change.
-    /// Otherwise, a stolen password would allow writing files on the machine, signing requests with
-    /// the machine's credentials, or disabling encryption.
+    /// Marks a flag that configures the backup destination, which SIGHUP reloads but no request can
+    /// change. Otherwise, a stolen password would allow writing files on the machine, signing
+    /// requests with the machine's credentials, or disabling encryption.
     pub(super) const fn reloaded_on_sighup(self) -> Self {
         Self { change: Change::Sighup, ..self }
     }

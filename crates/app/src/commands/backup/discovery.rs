@@ -11,7 +11,8 @@ use crate::failure::Failure;
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{tls, tool};
 
-/// Returns `layers` with the cluster's `backup-to` as the location, unless they have a location.
+/// Returns `layers` with the cluster's `backup-to` setting as the backup location, unless `layers`
+/// already specifies a location.
 ///
 /// # Errors
 /// No node can be queried, the node has no backups configured, or the node uses an S3 endpoint that

@@ -63,7 +63,8 @@ impl BackupInput {
         }
         let destination = place.destination(layers)?;
         let mut backups = place::backups_in(&*destination)?;
-        // Order matters: a user who may list a prefix may not have permission to list its parent.
+        // Order matters: try the path as an S3 prefix first, and only then as a single object. A
+        // user who may list a prefix may not have permission to list its parent.
         if let BackupLocation::S3(location) = &place
             && backups.is_empty()
         {

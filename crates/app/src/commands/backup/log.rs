@@ -105,7 +105,7 @@ struct GroupLogReader<'a> {
     has_gap: bool,
 }
 
-/// The first writes of an entry that match, and how many more there are.
+/// A log entry's first writes that match the filter, and the number of further matching writes.
 struct MatchedEntry {
     point: RecoveryPoint,
     writes: Vec<FormattedWrite>,

@@ -171,7 +171,8 @@ impl BackupLocation {
         match parent.list(Name::PREFIX) {
             Ok(files) if all_backups_among(&files).is_empty() => Ok(None),
             Ok(_) => Ok(Some(parent)),
-            // The user may have access to only that one file. Creating it reports a missing parent.
+            // The user may have access to only this file, and not to its parent. If the parent is
+            // missing, creating the file reports that.
             Err(it) if matches!(it.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => {
                 Ok(None)
             }

@@ -31,8 +31,9 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
         let rows = ALL.iter().filter(|row| matches!(row.target, SettingOwner::Backups));
         // A file written by `--print-config` also lists the defaults, so ignore default values.
         let defaults = Layer::of_defaults(SERVE);
-        // Allow stored values while backups are disabled. If they had to be reset, the next backup
-        // would remove too many older ones.
+        // Allow backup settings that were stored at runtime, even while backups are disabled. If
+        // the operator had to reset them, the next backup would use the default retention and
+        // remove too many older backups.
         let given = |name| layers.get(name).filter(|it| *it.source != Source::Stored);
         let changed = |name| given(name).filter(|it| Some(it.text) != defaults.get(name));
         return match rows.map(|row| row.name).find_map(changed) {

@@ -33,7 +33,8 @@ pub(super) fn restore(
     let scratch =
         TempStorage { parent, is_on_disk: config.keeps_on_disk(), handles_signals: false };
     let state = ReplayedState::build(layers, &*destination, target, scratch)?;
-    // Order matters: the old cluster may have archived more entries during the replay.
+    // Order matters: read the end of the archive after the replay, because the old cluster may have
+    // archived more entries in the meantime.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
     let restored = make_node(node, ("the replayed state", state.open()?), end)?;
     let RebuiltState { header, digest, ref backup, entries, end, .. } = state.built.root;

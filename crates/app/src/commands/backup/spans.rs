@@ -40,10 +40,11 @@ fn of_all<'a>(
     for (cluster, shards) in clusters {
         let has_shards = *shards > 0 || archive::has_split(destination, cluster).unwrap_or(false);
         let spans = match has_shards {
-            // An inaccessible location is reported here.
+            // `has_split` errors are ignored above, because this call reports an inaccessible
+            // location.
             false => unless_forbidden(archive::spans(destination, cluster))?,
-            // These spans require reading files, and `backup list` must work without read
-            // permission.
+            // The time ranges of a sharded cluster require reading files. Only warn on failure,
+            // because `backup list` must work without read permission.
             true => archive::spans_with_shards(destination, cluster).unwrap_or_else(|error| {
                 progress::say(&format!(
                     "can't list the restorable time ranges of cluster {cluster}: {error}"

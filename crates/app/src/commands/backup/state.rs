@@ -105,8 +105,9 @@ pub(crate) fn destination(layers: &Layers, name: &str) -> Result<Box<dyn Destina
     }
 }
 
-/// The cluster in `--cluster`, or the only one with backups in `destination`. It is not guessed:
-/// after a disaster, the newest may be an empty one.
+/// Returns the cluster ID in `--cluster`, or else the only cluster with backups in `destination`.
+/// The function never guesses among several clusters, because after a disaster the newest backup
+/// may belong to a new, empty cluster.
 pub(super) fn cluster(layers: &Layers, destination: &dyn Destination) -> Result<String, Failure> {
     let backups = place::backups_in(destination)?;
     let newest = BTreeMap::from_iter(backups.iter().map(|(name, _)| (name.cluster.as_str(), name)));
@@ -129,7 +130,8 @@ pub(super) fn cluster(layers: &Layers, destination: &dyn Destination) -> Result<
     }))
 }
 
-/// Fails if a clone has mixed its files with those of `cluster`, so that the newest may be wrong.
+/// Fails if a clone of `cluster` has written files to the same location, because the newest backup
+/// might then belong to the clone.
 pub(super) fn require_one_writer(
     destination: &dyn Destination,
     cluster: &str,
@@ -327,8 +329,10 @@ pub(crate) struct ReplayedState {
 }
 
 impl ReplayedState {
-    /// # Errors
     /// Builds the state like [`visit`], and writes it to a temporary file.
+    ///
+    /// # Errors
+    /// The replay fails, or the temporary file can't be written.
     pub(crate) fn build(
         layers: &Layers,
         destination: &dyn Destination,

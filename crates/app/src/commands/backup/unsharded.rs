@@ -12,7 +12,7 @@ const MERGED: &str = "\nThe new cluster has no shards, so every node stores all 
 const IMPORT: &str = "the progress of an unfinished import, which each shard recorded separately. \
     The imported keys were restored, and can expire. Start the import again.";
 
-/// Returns the facts that the output has in addition to those of any restore.
+/// Returns the output fields that `--unsharded` adds to the fields of a normal restore.
 pub(super) fn facts(restored: &RestoreSummary, json: bool) -> Vec<(&'static str, Value)> {
     let mut facts = vec![("merged_shards", restored.verified.shards.into())];
     if json {
@@ -39,13 +39,15 @@ fn notes(omissions: &Omissions) -> Vec<String> {
 /// Describes each item of `content` that only a restore with shards would keep.
 fn notes_about(content: Content, omissions: &Omissions) -> Vec<String> {
     match content {
-        // The merge copies these from every shard, without interpreting the data types. Any new
-        // content that shards store needs its own step in `quorate_keyspace::snapshot::Merge`.
+        // Merging the shards copies keys and scripts from every shard, without interpreting the
+        // data types. Any new content that shards store needs its own step in
+        // `quorate_keyspace::snapshot::Merge`.
         Content::Keys(_) | Content::Scripts => Vec::new(),
         Content::SearchIndexes => {
             omissions.duplicate_indexes.iter().map(|it| describe_index(it)).collect()
         }
-        // The root group stores these, and the merge keeps its records.
+        // The root group stores these kinds of content, and merging the shards keeps the root
+        // group's records.
         Content::VersionedKeys
         | Content::Leases
         | Content::Functions

@@ -67,7 +67,8 @@ fn overtaken() -> Failure {
     )
 }
 
-/// Hands the keys of `request` to `take`. All pages are of one revision, which is returned.
+/// Reads the keys of `request` page by page, and passes them to `take`. All pages are read at the
+/// same revision, which is returned.
 pub(super) fn each(
     nodes: &mut Cluster,
     mut request: RangeRequest,
@@ -96,13 +97,15 @@ pub(super) fn each(
         let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(request.revision) };
         request.range.key = match last.key.len() {
             ..KEY_BYTES_MAX => [&*last.key, b"\0"].concat().into(),
-            // The node would refuse a longer key.
+            // Appending a zero byte would exceed the key size limit, so continue after all keys
+            // with this prefix.
             _ => KeyRange::prefix(last.key.clone()).range_end,
         };
     }
 }
 
-/// Prints the value of a key, the keys with a prefix, or their history. False if there is none.
+/// Prints the value of a key, the keys with a prefix, or their history. Returns false if nothing
+/// was found.
 pub(super) fn get(
     layers: &Layers,
     nodes: &mut Cluster,
@@ -214,8 +217,9 @@ pub(super) fn set(nodes: &mut Cluster, mut put: Put, lease: &LeaseChoice) -> Res
     };
     let answer = write(nodes, &put)?;
     if answer.is_err() && matches!(lease, LeaseChoice::New(_)) {
-        // WITHIN without a pattern needs no permissions, and keeps the lease if the key was
-        // attached after all. If the revocation fails, the lease eventually expires.
+        // Revoke the unused lease. WITHIN without a pattern revokes only a lease without keys, so
+        // it needs no key permissions and keeps the lease if the key was written after all. If the
+        // revocation fails, the lease eventually expires.
         drop(nodes.write(&[b"VKV.LEASE", b"REVOKE", put.lease.to_string().as_bytes(), b"WITHIN"]));
     }
     Ok(answer.map(drop)?)

@@ -116,7 +116,8 @@ impl Read for StoppableFile {
     }
 }
 
-/// The keys of a state, as an RDB file for each Raft group, one after the other.
+/// The keys of a backup or of a replayed archive, as one RDB file for each Raft group, concatenated
+/// in a temporary file.
 struct RdbStream {
     file: fs::File,
     omitted: OmittedData,
@@ -139,7 +140,8 @@ fn write_backup(
     written: &mut RdbStream,
 ) -> Result<(String, Header), Failure> {
     let input = BackupInput::of(layers, "source", ClusterChoice::OfOneCluster)?;
-    // The end of the archive is no safe default here, because it includes the mistake to undo.
+    // Make the user choose the state. The end of the archive is not a safe default, because it
+    // includes the accidental write that the import is meant to undo.
     if spans::is_outdated(&input)? {
         return Err(Failure::other(format!(
             "the archive contains writes that were made after the newest backup, so the backup's \

@@ -49,7 +49,8 @@ fn has_followed(shard: &Shard, member: &Member) -> bool {
     if let Some(placed) = &shard.placement {
         let votes = replica.is_some_and(|replica| replica.voter);
         let is_there = replica.is_some_and(|replica| replica.alive);
-        // Placement moves a learner's shard votes to other nodes, one at a time.
+        // A member that stays a learner must not vote in any shard. The cluster moves that member's
+        // shard votes to other nodes, one at a time.
         let should = placed.contains(&member.id) && !member.stays_learner();
         // A read replica keeps a learner for each shard, up to the per-node shard limit.
         let learns = member.stays_learner()

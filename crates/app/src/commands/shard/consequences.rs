@@ -39,7 +39,8 @@ pub(super) async fn growth_warnings(
     if current == 0 {
         warnings.extend(FIRST_SPLIT.map(str::to_owned));
     }
-    // The key counts do not distinguish namespaces.
+    // Warn about undivided databases only in a cluster without namespaces, because the key counts
+    // per database do not distinguish namespaces.
     if shards > current.max(1) && before.namespaces.is_none() {
         match watch.server.call(watch.env, &operations::node()).await {
             Ok(node) => warnings.extend(undivided_databases(&node.document.databases)),

@@ -63,7 +63,8 @@ impl<'a> Request<'a> {
         }
         let duration = traffic::duration(layers)?;
         let (cluster, force) = (watch.cluster(), layers.is_on("force")?);
-        // Order matters: the cluster's checks take a pattern literally, so their advice misleads.
+        // Order matters: reject glob patterns first. The cluster's checks would treat a pattern as
+        // a literal prefix, and give misleading advice.
         if !force {
             preview::reject_patterns(&cluster, prefixes).await?;
         }

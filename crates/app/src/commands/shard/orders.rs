@@ -53,7 +53,8 @@ impl LayoutChange {
             Self::Namespace { prefixes, shards, force } => {
                 Some(Request::grow(prefixes, *shards, *force))
             }
-            // The count matters only if the default namespace is whole, and so has one shard.
+            // `shards: 2` matters only if the default namespace is not yet divided by hash slots,
+            // and therefore has one shard.
             Self::Split(slots) if !slots.is_all() => {
                 Some(Request { prefixes: &[], shards: 2, growth: GrowRequest::Slots(slots) })
             }
@@ -177,7 +178,7 @@ async fn preview(
     }
 }
 
-/// Names the flag in a node's advice to force a split.
+/// Replaces a node's advice to "force the split" with advice that names the flag `--force`.
 fn with_force_flag(failure: Failure) -> Failure {
     match failure {
         Failure::Other(why) => Failure::Other(why.replace("force the split", "give --force")),

@@ -13,7 +13,8 @@ use super::changes::plain;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
-/// The additional time in which the node must start the watch and collect the results.
+/// The time that the request may take in addition to the `--watch` duration, for the node to start
+/// observing the traffic and to collect the results.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Reads `--watch`.
@@ -57,7 +58,8 @@ fn require_all_nodes(unwatched: &[UnobservedNode]) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    /// By default, a replaced voter stays a member forever, so retrying alone would never help.
+    /// By default, a replaced voter stays a member forever even if it is unreachable, so advice to
+    /// only retry would never help.
     #[test]
     fn traffic_sampling_that_misses_an_unreachable_node_suggests_member_remove() {
         let lost =

@@ -14,7 +14,8 @@ use crate::output::table;
 const HEADINGS: [&str; 9] =
     ["SHARD", "SLOTS", "LEADER", "TERM", "ENTRY", "KEYS", "MEMORY", "DISK", "BEHIND"];
 
-/// With more leaders, `--watch` only counts them.
+/// The maximum number of shard leaders that `--watch` lists by name. Above that, it only counts
+/// them.
 const LEADERS_NAMED_MAX: usize = 6;
 
 /// Formats the totals, the shard table, the members' problems, and the splits and moves.

@@ -92,8 +92,8 @@ impl Preset {
         };
         let (keys, channels) = (each(access), each("&"));
         match definition.shared_channels.filter(|_| patterns != ["*"]) {
-            // The selector repeats the prefixes, because one command can name channels of both
-            // kinds.
+            // The selector repeats the user's channel prefixes, because one SUBSCRIBE can name both
+            // the user's own channels and the shared channels.
             Some(shared) => format!(
                 "{keys} resetchannels {channels} {commands}{denied} \
                  (resetchannels {channels} {shared} -@all +subscribe +psubscribe)"

@@ -75,7 +75,7 @@ fn failed(text: String) -> Failure {
 /// Runs the command.
 ///
 /// # Errors
-/// The exit code is not 0.
+/// `quorate lock` must exit with a code other than 0.
 pub(crate) fn run(flags: Layer) -> Result<(), Failure> {
     let layers = tool::layers(LOCK, flags, Protocol::Http)?;
     let [least, most] = [LEASE_SECONDS_MIN, LEASE_SECONDS_MAX / 10]
@@ -107,7 +107,8 @@ impl<'a> Lease<'a> {
         loop {
             let sent = cluster.env.clock.boottime();
             let granted = cluster.ask_any(line, &body, PATIENCE).await?.success()?;
-            // A grant that had to wait for a leader or for a frozen node leaves too little time.
+            // If the grant had to wait for a leader or for a frozen node, too little of the TTL is
+            // left. Request a new lease once.
             if cluster.env.clock.boottime().since(sent) > ttl / 5 && !is_repeated {
                 is_repeated = true;
                 continue;

@@ -34,8 +34,9 @@ const LINE_BYTES_MAX: usize = 1 << 30;
 const PROBLEM_BYTES_MAX: u64 = 1 << 20;
 /// The pause after all nodes have failed.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
-/// While the watch has no events, Redis keys are checked for a hint at this interval, because the
-/// user may set one in the meantime.
+/// While the watch has no events, the command checks at this interval whether a Redis key matches
+/// instead, so that it can print a hint. The check repeats because the user may set such a key in
+/// the meantime.
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
 const LOOKS_MAX: usize = 300;
 
@@ -185,7 +186,7 @@ impl Watch<'_> {
                     text(data, "reason").map_err(EndReason::Broken)?.into(),
                 ));
             }
-            // The node rejects the next request, and reports the reason then.
+            // Reconnect: the node then rejects the new watch request, and reports the reason.
             b"compacted" => {
                 return Err(EndReason::Broken(
                     "the watch has fallen behind, and its next revision was compacted".to_owned(),

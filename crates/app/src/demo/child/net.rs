@@ -41,8 +41,9 @@ impl Net for FaultyNet {
             loop {
                 if !orders.borrow().unreachable.contains(&addr) {
                     match real.connect(&addr).await {
-                        // The caller's pause before its next attempt would be slowed down, and a
-                        // restarted node would wait many seconds for its links.
+                        // In slow motion, retry here instead of returning the error. The caller's
+                        // pause before its next attempt would be slowed down, and a restarted node
+                        // would wait many seconds for its connections.
                         Err(_) if orders.borrow().is_slow => {}
                         Err(error) => return Err(error),
                         Ok(real) => return Ok(Box::new(Link::new(real, addr, orders)) as _),

@@ -42,7 +42,8 @@ fn is_called(spec: &Spec, name: &str) -> bool {
     names.into_iter().flatten().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// One write. A transaction of versioned keys has one for each put and deletion.
+/// One write in a log entry. A transaction on versioned keys has one record for each put and each
+/// deletion.
 pub(super) struct WriteRecord<'a> {
     logged: LoggedWrite<'a>,
     spec: &'static Spec,
@@ -61,7 +62,8 @@ impl WriteRecord<'_> {
         }
     }
 
-    /// A staged script or transaction may contain any command.
+    /// Returns true if `--command name` selects this write. A script or transaction that was logged
+    /// in several entries matches every name, because it may contain any command.
     fn is_called(&self, name: &str) -> bool {
         self.spec.id == Id::StageRun
             || is_called(self.spec, name)

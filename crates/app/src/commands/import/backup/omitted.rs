@@ -31,7 +31,8 @@ enum ContentPolicy<'a> {
     Counted(u64),
     /// A note lists the commands that create the omitted items.
     Listed(&'a [String]),
-    /// One note names all such content, whether or not the backup has any.
+    /// One shared note names all kinds of content with this policy, whether or not the backup
+    /// contains them.
     Named,
 }
 
