@@ -75,7 +75,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
     run_in(None, flags, version, out)
 }
 
-/// As [`run`], in a harness if there is one.
+/// Like [`run`], but applies `hooks`, the additions of the demo, `redis-server` or `hraftd`.
 ///
 /// # Errors
 /// Fails in the same cases as `run`.
@@ -106,8 +106,8 @@ pub(crate) fn run_in(
     let server = fake_formats(server)?;
     let refilter = logging::start(logging);
     allocator::tune();
-    // Order matters: `tune` may execute the binary again, which would repeat the line. The demo
-    // prints one notice for all of its nodes.
+    // Order matters: `tune` may execute the binary again, which would repeat an earlier warning.
+    // The demo prints one notice for all of its nodes.
     if cfg!(debug_assertions) && hooks.is_none() {
         tracing::warn!(
             "this is a development build; for an optimized build, run `cargo build --release`"
@@ -168,7 +168,8 @@ pub(crate) fn layers(
     variable: impl Fn(&str) -> Option<std::ffi::OsString>,
 ) -> Result<Layers, Failure> {
     let mut env = Layer::of_env(SERVE, &variable)?;
-    // The Helm chart of 0.6.0 sets both variables.
+    // The Helm chart of 0.6.0 sets the variables for both `initial-always-primary` and
+    // `always-primary`. In that case, only `initial-always-primary` applies.
     let is_on = |name| env.get(name).map(crate::settings::layers::truth) == Some(Ok(true));
     if is_on("initial-always-primary") && is_on("always-primary") {
         env.remove("always-primary");
@@ -215,7 +216,8 @@ async fn serve(
     let audit = audit.map(|log| log.open(&env, &id)).transpose();
     let audit = audit.map_err(|error| told(&error.to_string()))?.unwrap_or_default();
     let on_data_volume = config.node.backups_on_data_volume.clone();
-    // The password for `--unlock` may be temporary.
+    // The password of a start with `--unlock` may be temporary, so it must not replace the stored
+    // passwords.
     let is_from_file = sources.base.get(REQUIREPASS).is_none() && !config.node.unlock;
     let password = config.password.clone().filter(|_| is_from_file);
     let server = Server::start_in_binary(&env, config, audit.clone()).await;
@@ -262,7 +264,7 @@ async fn serve(
 }
 
 /// Notifies systemd once the node is ready. Shard replicas load their data after the root group,
-/// and a harness can hold clients back for a few seconds.
+/// and `NodeHooks` can make clients wait for a few more seconds.
 async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
     while api.is_loading() || api.status().shard_members().any(|member| member.loading) {
         env.clock.sleep(LOADING_PAUSE).await;
@@ -300,7 +302,7 @@ fn ended(dir: &Path, text: &str, failure: Failure) -> Failure {
     if inspect::was_removed(dir) { Failure::Removed } else { failure }
 }
 
-/// A failure that is written only to the log, in the log's format.
+/// Logs `text` as an error, in the log's format, and returns a failure that is not printed again.
 fn told(text: &str) -> Failure {
     tracing::error!("{text}");
     Failure::Told

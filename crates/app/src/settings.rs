@@ -288,8 +288,8 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     }
     // If only some crates are named, the others keep their level.
     let base = if parts.iter().any(|part| is_level(part)) { "" } else { "info," };
-    // `quorate_node` also covers `quorate_replica`, which shared that name. Order matters: the last
-    // directive for a crate wins.
+    // A directive for `quorate_node` also applies to `quorate_replica`, whose messages have the
+    // name `quorate_node` in older releases. Order matters: the last directive for a crate wins.
     let of_node = parts.iter().filter_map(|part| part.strip_prefix("quorate_node="));
     let replica: String = of_node.map(|level| format!("quorate_replica={level},")).collect();
     let parsed = EnvFilter::builder().parse(format!("{base}{replica}{}", parts.join(",")));
@@ -349,8 +349,8 @@ pub(crate) fn bytes(text: &str, range: RangeInclusive<u64>) -> Result<u64, Strin
     })
 }
 
-/// Parses the size of the disk engine's cache. A cache is allocated as it fills, except for its
-/// tables. If these are larger than the memory, the process ends.
+/// Parses the size of the disk engine's cache. The cache's entries are allocated as it fills, but
+/// its lookup tables are allocated at once, and the process ends if they do not fit in memory.
 fn cache_size(text: &str) -> Result<u64, String> {
     // The default must work on every machine.
     let (bytes, most) = (size::parse(text)?, memory::in_all().max(1024 * MB) / MB * MB);

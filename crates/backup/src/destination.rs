@@ -145,7 +145,8 @@ pub fn has_encrypted_backups(destination: &dyn Destination, cluster: &str) -> io
     backups.sort_by_key(|(name, _)| name.cluster == cluster);
     for (_, file) in backups.iter().rev() {
         match key_counts(destination, file) {
-            // Without a key, only an unencrypted file reveals its version.
+            // This destination has no key, so it can detect an unsupported version only in an
+            // unencrypted file.
             Ok(_) | Err(BackupError::Version(_)) => return Ok(false),
             Err(BackupError::Key(_)) => return Ok(true),
             Err(BackupError::Io(error)) if error.kind() != io::ErrorKind::NotFound => {

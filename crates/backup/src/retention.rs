@@ -50,8 +50,9 @@ fn unless_damaged<T>(counted: Result<T, BackupError>) -> io::Result<Option<T>> {
 
 impl Retention {
     /// Removes the backups of `cluster` that exceed the limits at `now_ms`, and the leftovers of
-    /// earlier attempts. Counting starts at the newest file that `is_good`, and newer files are
-    /// kept: a name alone proves nothing, and must not displace a good backup.
+    /// earlier attempts. The backups to keep are counted from the newest file for which `is_good`
+    /// returns true. Newer files are kept but not counted, because a file name does not prove that
+    /// the backup is usable.
     ///
     /// # Errors
     /// The first failure. The other files are removed regardless.
@@ -94,8 +95,8 @@ impl Retention {
         outcome
     }
 
-    /// Excludes the files that the encryption keys reject from the newest `backups`. Such files are
-    /// kept for now, and do not displace restorable backups.
+    /// Removes the newest files that can't be decrypted with the configured keys from the list
+    /// `backups`. Those files stay in the location for now, and do not displace restorable backups.
     fn pass_over_refused(
         self,
         destination: &dyn Destination,

@@ -185,7 +185,8 @@ impl Destination for Bucket {
         let markers = [("NextKeyMarker", "key-marker"), ("NextUploadIdMarker", "upload-id-marker")];
         let mut uploads = Vec::new();
         let listed = self.each((request, "Upload"), &markers, &mut |name, node| {
-            // An unfinished copy has the final name.
+            // A rename copies the `.partial` object, so an unfinished copy is an upload under the
+            // final name.
             if chosen(name) || chosen(&format!("{name}.partial")) {
                 uploads.push((self.key(name), text_of(node, "UploadId")?.to_owned()));
             }

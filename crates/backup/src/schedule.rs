@@ -62,7 +62,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the schedule for the node's settings, on which the node's status reports.
+    /// Returns this plan as the `Schedule` that the node's status reports.
     pub fn schedule(&self) -> Schedule {
         Schedule {
             destination: self.destination.to_string(),
@@ -163,7 +163,7 @@ struct Scheduler {
     has_seen_own_place: bool,
     /// When this member last checked that the last backup exists.
     looked_at: Instant,
-    /// The last backup, if that check did not find it.
+    /// The last recorded backup, if the check at `looked_at` did not find its file.
     missed: Option<Success>,
 }
 
@@ -234,7 +234,8 @@ impl Scheduler {
                 continue;
             }
             if !has_caught_up {
-                // After a start, the record may be stale, and still name this member's location.
+                // After a start, the local copy of the backup record may be stale, and still show a
+                // last backup in this member's location.
                 has_caught_up = self.record.catch_up(&status);
                 continue;
             }
@@ -279,8 +280,8 @@ impl Scheduler {
         self.published_at = Some(Instant::now());
     }
 
-    /// Returns the last backup if it must be visible to this member. Another member's backup may be
-    /// on that member's own disk.
+    /// Returns the last backup if this member must be able to find its file. That excludes another
+    /// member's backup in a directory, which may be on that member's own disk.
     fn visible_last<'a>(&self, status: &Status, history: &'a History) -> Option<&'a Success> {
         let last = history.last.as_ref().filter(|it| it.place == self.plan.schedule().place());
         last.filter(|last| last.by == status.id || !self.plan.destination.is_directory())
@@ -314,7 +315,9 @@ impl Scheduler {
         let vanished = self.visible_last(status, before).filter(|_| lacks_last);
         let outcome = found.and_then(|it| it.adopted.map_or_else(|| self.make(status, at_ms), Ok));
         let outcome = outcome.and_then(|success| Ok((self.reached(before, &success)?, success)));
-        // Order matters: releasing the claim proves that no other member has added a backup.
+        // Order matters: look for another cluster's backups before releasing the claim. A
+        // successful release then proves that no other member of this cluster has added a backup
+        // meanwhile.
         let foreign = match &outcome {
             Ok((_, success)) => self.find_foreign(before, success),
             Err(_) => Ok(None),
@@ -386,8 +389,8 @@ impl Scheduler {
         outcome.map_err(|reason| old_files_stay(&reason))
     }
 
-    /// Returns what is still known about the archive after the backup `success`, and each shard's
-    /// index in that backup.
+    /// Returns the archive's restorable range from `before` if it still applies after the backup
+    /// `success`, and each shard's log index in that backup.
     fn reached(&mut self, before: &History, success: &Success) -> Result<RestorableRange, String> {
         let place = self.plan.archive_every.map(|_| self.plan.schedule().place());
         let is_same_archive = before.last.as_ref().map(|last| &last.place) == place.as_ref();

@@ -12,7 +12,7 @@ const REFUSES: &str = "refuses";
 pub enum StepError {
     /// A connection broke, or a server is temporarily unavailable. A retry may succeed.
     Broken(String),
-    /// One value or command is unsupported. `--check` continues with the next.
+    /// One value or command is unsupported. An import with `--check` continues with the next one.
     Unfit(String),
     /// The step failed. Running the same command again resumes from here once the cause is fixed.
     Failed(String),

@@ -118,8 +118,8 @@ async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<NodeCo
         Err(ReportError::Other(text)) => return Err(text),
         Err(ReportError::NoRedis(text)) => text,
     };
-    // Fall back to HTTP. Other commands need the HTTP port, so that port must work for all
-    // commands.
+    // Fall back to HTTP. Some CLI commands need the address of the HTTP port, so all CLI commands
+    // must accept that address.
     let server = NodeEndpoint { addr: addr.to_owned(), login: login.cloned() };
     let Ok(answer) = server.exchange(env, "GET /v1/node", &serde_json::Value::Null).await else {
         return Err(text);

@@ -49,11 +49,13 @@ pub enum ProposalFilter {
     All,
 }
 
-/// The layouts before and after a [`NamespaceChange`], under which a watch routes each request.
+/// The namespace layouts before and after a [`NamespaceChange`]. While a node observes its traffic,
+/// it routes each request under both layouts to find the requests that would break.
 #[derive(Clone, Debug)]
 pub struct LayoutPair(RoutingRules);
 
-/// The current namespaces, the future namespaces and the cache list, as nodes exchange them.
+/// The current namespaces, the future namespaces and the list of cache prefixes, as nodes exchange
+/// them.
 pub type EncodedLayouts = Box<[Binary; 3]>;
 
 impl LayoutPair {
@@ -146,8 +148,8 @@ impl ObservedTraffic {
     }
 }
 
-/// Returns the number of shards at which each node stores one replica for each of its `cores`.
-/// Until the first balance, every node stores every shard.
+/// Returns the shard count at which each node would store one replica per CPU core, given `cores`
+/// cores per node. Until the shards are first balanced, every node stores every shard.
 fn shards_for_cores(status: &Status, cores: usize) -> usize {
     let placement = status.layout.iter().flat_map(|layout| &layout.placement);
     let nodes = BTreeSet::from_iter(placement.clone().flatten()).len();

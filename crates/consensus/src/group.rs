@@ -568,8 +568,9 @@ impl Group {
         let (bytes, ordinary) = ((bytes + ENTRY_OVERHEAD) as u64, ordinary(&log));
         let ends = log.is_disk_full() || log.is_limited();
         let margin = if ends { bytes.min(ordinary) } else { ordinary };
-        // On a full disk, reserve the margin for later deletions. Otherwise leave the margin to the
-        // entry, which is larger than the writes that `bytes` counts.
+        // `margin` is the log space that must stay free after the proposal. On a full disk, reserve
+        // it for later deletions. Otherwise only check it, so that the proposed entry can use it:
+        // the entry is larger than the writes that `bytes` counts.
         let has_margin =
             if log.is_disk_full() { log.has_space(margin) } else { log.make_space(margin) };
         if !has_margin {

@@ -82,8 +82,8 @@ pub trait PeerAdmissionPolicy {
     fn memory_capacity_bytes(&self) -> u64 {
         0
     }
-    /// Returns the IDs of the members' data directories. A peer may prove one of these IDs instead
-    /// of a [password](Passwords).
+    /// Returns the random IDs of the members' data directories. A peer may authenticate by proving
+    /// that it knows one of these IDs, instead of a [password](Passwords).
     fn instances(&self) -> Vec<u64> {
         Vec::new()
     }

@@ -18,8 +18,9 @@ use quorate_node::StartError;
 /// The beginning of a command of the binary in a message.
 const OPENING: &str = "`quorate ";
 
-/// The first words of each command that has an equivalent, and that equivalent. The first matching
-/// row applies. If a row has a preposition, the command's remaining arguments follow it.
+/// The first words of each CLI command that has an equivalent in the library, that equivalent, and
+/// an optional preposition. The first matching row applies. If a row has a preposition, the
+/// command's remaining arguments follow the preposition in the translated text.
 const EQUIVALENTS: &[(&str, &str, Option<&str>)] = &[
     ("quorate backup create", "`Store::backup`", None),
     ("quorate backup restore", "`Builder::restore`", None),
@@ -41,8 +42,8 @@ const EQUIVALENTS: &[(&str, &str, Option<&str>)] = &[
     ("quorate status", "`Store::status`", None),
 ];
 
-/// The remedies for sharded data, which are kept. Only the binary runs a sharded cluster, so the
-/// owner of such data has the binary.
+/// The commands that messages recommend for sharded data, which are not translated. Only the binary
+/// runs a sharded cluster, so the owner of such data has the binary.
 const FOR_SHARDS: [&str; 2] = ["quorate serve", "quorate backup restore --unsharded"];
 
 /// Returns `message` with its advice adapted to the library.
@@ -131,7 +132,8 @@ fn equivalent(command: &str) -> Option<String> {
 /// command's clause and the rest of the sentence. Returns `None` for the first clause of `message`.
 fn clause(message: &str, span: Range<usize>) -> Option<Range<usize>> {
     let (before, after) = (&message[..span.start], &message[span.end..]);
-    // Parentheses that start with the command are no remark, because the sentence depends on them.
+    // Parentheses that start with the command are not removed on their own, because the surrounding
+    // sentence depends on them.
     if let Some((outside, remark)) = before.rsplit_once(" (")
         && !remark.is_empty()
         && !remark.contains(')')

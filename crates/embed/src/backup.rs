@@ -158,7 +158,8 @@ impl Read for RecordingReader<'_> {
     }
 }
 
-/// A reader or writer that fails once the caller has dropped its future, which ends the thread.
+/// A reader or writer that fails once the caller has dropped its future. The failure ends the
+/// thread that performs the backup or restore.
 struct Cancellable<T> {
     inner: T,
     caller: Weak<()>,

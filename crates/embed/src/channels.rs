@@ -192,8 +192,8 @@ pub(crate) async fn relay(
     }
     if subscriber.is_cut_off() {
         subscriber.unsubscribe(topics);
-        // The subscriber lives until the application has read the channel. Otherwise the node would
-        // blame the messages in the channel on other subscribers.
+        // Keep the subscriber until the application has read all buffered messages. Otherwise the
+        // node would attribute the memory of those messages to other subscribers.
         drop(messages.reserve_many(ON_THE_WAY_MAX).await);
         let reason = if subscriber.has_gap() {
             "the node cancelled the subscription because messages may be missing; subscribe again"

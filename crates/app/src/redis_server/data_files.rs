@@ -166,7 +166,8 @@ impl DataFiles {
             return fingerprint_of(&[path.to_owned()]);
         }
         let listed = self.loaded_files(path);
-        // The manifest selects a save, because an interrupted save leaves other files behind.
+        // If the manifest lists files that Quorate has saved, fingerprint only the listed files,
+        // because an interrupted save leaves other files behind.
         if let Some(listed) = &listed
             && listed.iter().any(|file| self.save_number(file).is_some())
         {

@@ -134,7 +134,8 @@ pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, String> {
 pub(super) fn of_text(file: &str, text: &[u8]) -> Result<Vec<Directive>, String> {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let mut directives = Vec::new();
-    // If carriage returns did not end lines, a first comment would hide the password.
+    // A file without line feeds is split at carriage returns. Otherwise a comment on its first line
+    // would extend over the whole file, including `requirepass`.
     let end = if text.trim_ascii_end().contains(&b'\n') { b'\n' } else { b'\r' };
     for (line, number) in text.split(|byte| *byte == end).zip(1_usize..) {
         let line = line.trim_ascii();

@@ -18,7 +18,8 @@ const MB: u64 = 1 << 20;
 const FULL_PERCENT: u64 = 95;
 /// Imported data may use this percentage of the limit.
 const USABLE_PERCENT: u64 = 90;
-/// The sample of a cache aims at this percentage of the limit, because its size is an estimate.
+/// If a full cache must omit keys, the import aims to fill this percentage of the limit. The margin
+/// is needed because the size of the data is only an estimate.
 const SAMPLE_PERCENT: u64 = 80;
 
 /// The memory limits of a first start.
@@ -50,13 +51,15 @@ impl MemoryLimits {
         self.limit_bytes.max(self.host_bytes)
     }
 
-    /// Returns the percentage of its keys that a full cache keeps, if all need `estimated_bytes`.
+    /// Returns the percentage of a full cache's keys to import, given that all keys together would
+    /// need `estimated_bytes`.
     pub(super) fn kept_percent(self, estimated_bytes: u64) -> u64 {
         let limit = self.limit_bytes.min(self.host_bytes);
         if estimated_bytes <= limit { 100 } else { limit * SAMPLE_PERCENT / estimated_bytes }
     }
 
-    /// Checks that data of `used_bytes` stays complete and writable.
+    /// Checks that imported data of `used_bytes` leaves enough of the memory limit free for new
+    /// writes. A full cache always passes.
     pub(super) fn check(self, used_bytes: u64) -> Result<(), String> {
         if self.is_full_cache || used_bytes <= self.limit_bytes / 100 * USABLE_PERCENT {
             return Ok(());

@@ -15,13 +15,14 @@ use rustix::fs::Mode;
 use super::data_files::{DataFiles, FileKind, at, entries, sync_dir};
 use super::known_files::KnownFiles;
 
-/// The maximum number of files of Redis that are kept under another name.
+/// The maximum number of Redis' original files that saves preserve under another name.
 const ORIGINALS_MAX: usize = 1_000;
 /// The modes of new files and directories, before the umask applies.
 const NEW_FILE_MODE: u32 = 0o666;
 const NEW_DIR_MODE: u32 = 0o755;
 
-/// A save of one kind of file that only has to be renamed.
+/// A saved RDB file, append-only file or manifest that is completely written, and only has to be
+/// renamed from `partial` to `target`.
 pub(super) struct PendingRename {
     pub(super) partial: PathBuf,
     pub(super) target: PathBuf,
@@ -79,7 +80,8 @@ impl DataFiles {
         self.remove_unlisted_saves()
     }
 
-    /// Prepares to replace the files of this `kind` with `export`, and records both as known.
+    /// Prepares to replace the files of this `kind` with `export`. Records the fingerprints of both
+    /// the old files and `export`, so that the next start accepts either version.
     pub(super) fn prepare_replacement(
         &self,
         kind: FileKind,
@@ -128,7 +130,8 @@ impl DataFiles {
         let target = self.import_path(&dir);
         let permissions = self.permissions_like(&target)?;
         write_file(&dir.join(&base), open(export)?, permissions.clone())?;
-        // Without an incremental file, Redis would append to any old file with its default name.
+        // Unless the manifest lists an incremental file, Redis would append to any leftover file
+        // that has the default name of an incremental file.
         write_file(&dir.join(&increments), io::empty(), permissions.clone())?;
         let (base, increments) = (manifest_word(&base), manifest_word(&increments));
         let manifest = format!("file {base} seq 1 type b\nfile {increments} seq 1 type i\n");

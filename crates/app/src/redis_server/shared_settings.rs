@@ -43,7 +43,8 @@ impl SharedSettings {
         roster.set_pending(users.changes.clone());
         server.hold_clients(HOLD_TIME, async move {
             if self.has_requirepass {
-                // Order matters: only after catching up is a change to `default` a new one.
+                // Order matters: catch up first, or a replayed change to the user `default` would
+                // count as new, and would end the override by `requirepass`.
                 while api.catch_up().await.is_err() {
                     env.clock.sleep(RETRY_PAUSE).await;
                 }
@@ -78,8 +79,9 @@ impl SharedSettings {
         {
             let mut words = vec![EvictionSettings::POLICY, policy.name()];
             if status.role == Role::Leader {
-                // A leader evicts nothing until it has recorded the policy of its configuration,
-                // which it would otherwise do at its next tick.
+                // A leader evicts nothing until it has stored the policy with which it was started
+                // in the replicated state. Store that policy here, instead of waiting for the
+                // leader's next tick.
                 words.extend(["configured", policy.name()]);
             }
             write(node, CommandId::EvictionSet, &words).await?;

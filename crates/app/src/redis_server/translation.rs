@@ -242,18 +242,21 @@ impl RedisConfig {
         if !may_have_peers(given) && !is_given("bootstrap") {
             self.flags.put("bootstrap", "true");
         }
-        // The application knows only this address, even after the node has become a follower.
+        // A Redis application knows only this node's address, so the node must present itself as
+        // the primary even after it has become a follower.
         if !is_given("always-primary") {
             self.flags.put("always-primary", "true");
         }
         Ok(())
     }
 
-    /// Decides who can connect. This only avoids errors, and applies Redis' additional
-    /// restrictions: `Addresses::check` decides whether the resulting listeners are protected.
+    /// Configures who can connect. This function only avoids startup errors, and applies Redis'
+    /// additional restrictions. The security check is `Addresses::check`, which decides whether the
+    /// resulting listeners are protected.
     fn add_protection(&mut self, given: &Layers) {
         let requirepass = self.flags.get(REQUIREPASS).map(str::to_owned);
-        // In Redis, client certificates do not lift protected mode. Quorate's own settings do.
+        // In Redis, client certificates do not lift protected mode. A password file or a client CA
+        // in Quorate's own variables or configuration file does lift it.
         let is_own = |name| is_given(given, name) && self.flags.get(name).is_none();
         let has_own_protection = is_own("password-file") || is_own("tls-client-ca");
         if !self.is_protected {
@@ -272,14 +275,16 @@ impl RedisConfig {
             // The node needs a password of its own until it has loaded the users.
             self.flags.put(REQUIREPASS, [PLACEHOLDER_PASSWORD_PREFIX, &secret::random()].concat());
         }
-        // A node that joins is subject neither to ACL rules nor to client certificates.
+        // ACL rules and client certificates do not restrict a node that joins the cluster. If no
+        // peers are expected, a random cluster secret keeps all other nodes out.
         let has_restrictions = default.is_some() || self.flags.get("tls-client-ca").is_some();
         if has_restrictions && !may_have_peers(given) {
             self.flags.put(PRIVATE_SECRET, secret::random());
         }
     }
 
-    /// Returns the port that the node advertises, and from which it derives its own port.
+    /// Returns the Redis port that the node advertises, and from which it derives the default port
+    /// of its listener for all protocols.
     fn main_port(&self) -> u16 {
         self.tls_port.filter(|_| self.port == 0).unwrap_or(self.port)
     }
@@ -303,11 +308,13 @@ impl RedisConfig {
         let mut plain_ports = port.to_string();
         let has_own_listeners = is_given(given, "http-listen") && is_given(given, "peer-listen");
         if !is_given(given, "listen") && !has_own_listeners {
-            // Several servers on one host differ in their Redis ports, and so in these ports too.
+            // Derive the port for all protocols from the Redis port, so that several servers on one
+            // host get different ports.
             let offset = QUORATE_PORT - REDIS_PORT;
             let own_port = port.checked_add(offset).unwrap_or_else(|| port - offset);
             self.flags.put("listen", format!("{LOOPBACK}:{own_port}"));
-            // Local clients can use the plaintext port anyway.
+            // This loopback port needs no TLS, because local clients can use Redis' plaintext port
+            // anyway.
             plain_ports = format!("{port} {own_port}");
         }
         if second_port.is_some() {

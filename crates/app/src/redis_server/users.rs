@@ -93,7 +93,8 @@ impl ConfiguredUsers {
         self.default_user().map_or(self.has_file || !has_requirepass, User::has_no_password)
     }
 
-    /// Forgets a `default` that only repeats `requirepass`, such as the line of CONFIG REWRITE.
+    /// Removes the configured user `default` if its rules only repeat `requirepass`, like the
+    /// `user default` line that CONFIG REWRITE writes.
     pub(super) fn drop_implied_default(&mut self, requirepass: Option<&str>) {
         if self.default_user() == Some(&User::implied(requirepass.map(str::as_bytes))) {
             self.by_name.remove(DEFAULT);
@@ -119,7 +120,8 @@ impl ConfiguredUsers {
         // Order matters: the record must list a user before the cluster stores that user.
         write_names(data_dir, &all)?;
         let change = |name: &String| {
-            // `default` can't be deleted. With `nopass`, it requires the password of each node.
+            // The user `default` can't be deleted, so it is reset instead. If it is stored with
+            // `nopass`, each node requires the password from its own configuration.
             let password = self.shared_password.as_deref().map(str::as_bytes);
             let reset = || (name == DEFAULT).then(|| User::implied(password));
             (Bytes::from(name.clone()), self.by_name.get(name).cloned().or_else(reset))

@@ -52,7 +52,8 @@ fn options(memory_bytes: u64, policy: &str, set: &OsStr) -> Option<OsString> {
         return None;
     }
     let arenas = if memory_bytes <= LITTLE_MEMORY_BYTES { ONE_ARENA } else { ARENAS };
-    // With another policy all programs get huge pages, or none does.
+    // Only the kernel policy `madvise` lets a process request huge pages. With the other policies,
+    // either all programs get huge pages or none does.
     let huge_pages = if policy.contains("[madvise]") { ",thp:always" } else { "" };
     let mut options = OsString::from(format!("{FIXED},{arenas}{huge_pages}"));
     if !set.is_empty() {
@@ -77,8 +78,8 @@ pub(crate) fn limit_huge_pages(max_memory_bytes: u64) {
     use nix::sys::prctl::{get_thp_disable, set_thp_disable};
     use std::time::Duration;
 
-    /// Huge pages may raise the memory usage above `--max-memory` by that limit divided by this
-    /// number.
+    /// New huge pages are disabled once the memory usage exceeds `--max-memory` by more than
+    /// `1 / SPARE_SHARE` of that limit.
     const SPARE_SHARE: u64 = 8;
     const LOOK_EVERY: Duration = Duration::from_millis(250);
 

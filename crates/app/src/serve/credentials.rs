@@ -5,8 +5,8 @@ use std::path::Path;
 
 use crate::settings::layers::{Layer, Source};
 
-/// Settings that name a file with a secret, and the name of that file in systemd's directory. This
-/// consists of the credential's name and the file's name in the operator's directory.
+/// Each setting that names a secret file, and that file's name in systemd's credentials directory.
+/// systemd prefixes the operator's file name with the credential's name, `quorate`.
 const SECRETS: [(&str, &str); 4] = [
     ("backup-key-file", "quorate_backup-key"),
     ("s3-credentials-file", "quorate_s3-credentials"),

@@ -62,7 +62,8 @@ async fn store(
         user.set(rule.as_bytes()).map_err(|wrong| wrong.to_string())?;
     }
     if user != known.user {
-        // This has no effect if a client changes the user first, which is the more recent change.
+        // This write is conditional. It has no effect if a client changes the user first, because
+        // the client's change is then the more recent one.
         let args = user.in_place_of(&known.user, DEFAULT_USER, known.changed);
         internal::write(node, CommandId::AclPut, args).await?;
         // Order matters: this node must have applied the change before the override ends.

@@ -48,7 +48,8 @@ impl LiveUpdate {
                 Self::Node(definition, field, number(definition, layers)?)
             }
             Some((_, SettingOwner::Log)) => Self::Log(Box::new(log_filter(layers)?)),
-            // The flags of the backup destination have no row, but also belong to the plan.
+            // The flags of the backup destination have no `Definition`, but also belong to the
+            // backup plan.
             _ => Self::Backups(backup::plan::of_node(layers)?),
         })
     }
@@ -123,7 +124,8 @@ pub(crate) fn name_of(typed: &str) -> String {
     find_by_redis_name(&name).map_or(name, |definition| definition.name.to_owned())
 }
 
-/// `text` in the one form that is shown for its meaning, so that `1gb` and `1024mb` don't differ.
+/// Normalizes `text`, a value of the setting `name`, so that equivalent values such as `1gb` and
+/// `1024mb` are displayed identically.
 pub(crate) fn normal(name: &str, text: &str) -> String {
     let Some(flag) = SERVE.flag(name) else { return text.to_owned() };
     let time = |plain| duration::parse(text, plain, Duration::ZERO..=LONGEST).map(duration::show);

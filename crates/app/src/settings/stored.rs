@@ -32,8 +32,9 @@ struct Entry {
     value: String,
     /// The value in the flags, variables or file at the time when this value was stored.
     instead_of: Option<String>,
-    /// A backup setting that arrived while the node had no `backup-to`. Adding the location and the
-    /// node's own backup settings does not count as a later change, which could delete backups.
+    /// True for a backup setting that was stored while the node had no `backup-to`. If the operator
+    /// then configures the location together with other backup settings, the stored value stays in
+    /// effect, because discarding it could delete backups.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_location: bool,
 }
@@ -150,7 +151,8 @@ impl Stored {
         for (name, entry) in &self.0 {
             let with = holding.with(name, Some(&entry.value), base);
             let why = if entry.awaits_location && given(base, "backup-to").is_some() {
-                // A shorter interval may be valid only together with a higher count.
+                // A shorter `backup-every` may be valid only together with a higher `backup-keep`,
+                // so also check all stored settings together.
                 let checked = with.check_retention(base).or_else(|_| self.check_retention(base));
                 checked.err().map(|failure| failure.to_string())
             } else if given(base, name) != entry.instead_of {

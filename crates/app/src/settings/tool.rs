@@ -52,7 +52,8 @@ pub(crate) fn layers(
     layers.push(local);
     if let Some((file, mut layer)) = from_file {
         if table.name == BACKUP_RESTORE.name {
-            // The node will start with this file, and refuses a directory that differs from it.
+            // The restored node will start with this configuration file, and refuses a data
+            // directory that does not match these settings.
             for name in ["data-dir", "id", "engine"] {
                 file.get(name).into_iter().for_each(|text| layer.put(name, text));
             }
@@ -107,7 +108,7 @@ pub(crate) fn addrs(layers: &Layers) -> Result<Vec<String>, Failure> {
     Ok(addrs)
 }
 
-/// The login in the flags; `None` without a password.
+/// Returns the user name and password from the flags, or `None` if neither is specified.
 ///
 /// # Errors
 /// The password can't be read, or a user has none.
@@ -127,7 +128,8 @@ pub(crate) fn login(layers: &Layers) -> Result<Option<Login>, Failure> {
     }
 }
 
-/// The network and the login for the nodes, without an address yet.
+/// Returns an endpoint with the TLS settings and credentials for the nodes. The caller must set its
+/// address.
 pub(crate) fn way_in(layers: &Layers) -> Result<Endpoint, Failure> {
     let (net, login) = (tls::env(layers)?.net, login(layers)?);
     Ok(Endpoint { addr: String::new(), net, login, flags: "--" })

@@ -16,8 +16,8 @@ const TOLERANCE_MS: u64 = 10_000;
 const COMPARED_MAX: usize = 4;
 
 /// Returns how far the log timestamps of `cluster` were ahead of the wall clock around `target_ms`,
-/// if the backup location shows that they were. A backup records both times, and no entry should be
-/// later than `now_ms`.
+/// if the backup location shows that they were. A backup records both the log's time and the wall
+/// clock, and no archived entry should be later than `now_ms`.
 ///
 /// # Errors
 /// The destination failed.

@@ -57,7 +57,8 @@ pub(super) fn store(
     let (name, mut all) = (name(cluster), read(destination, cluster).unwrap_or_default());
     all.resize(all.len().max(ends.len()), RecoveryPoint::default());
     for (old, new) in all.iter_mut().zip(ends) {
-        // Keep the higher index: a shard that is not archived has later entries, but no later time.
+        // If the time has not advanced, still keep the higher index: a shard that is not archived
+        // has later entries, but no later time.
         *old = if new.at_ms > old.at_ms {
             *new
         } else {

@@ -48,8 +48,8 @@ impl<'a> Entries<'a> {
 
     /// Reads the entries whose timestamp is at or after `since_ms`.
     pub fn since(destination: &'a dyn Destination, group: &'a Group, since_ms: u64) -> Self {
-        // A backup's state is slightly later than the time in its name, but precedes the next
-        // backup's.
+        // A backup's state is slightly later than the time in its name, but precedes the time of
+        // the next backup. So start at the second-to-last backup before `since_ms`.
         let scheduled = group.backups.iter().filter(|(_, file)| Name::parse(&file.name).is_some());
         let mut earlier = scheduled.rev().filter(|(name, _)| name.at_ms + 1000 < since_ms);
         let index = earlier.nth(1).map(|(name, _)| name.index);
@@ -105,7 +105,9 @@ impl<'a> Entries<'a> {
             }
             match open_entries(self.destination, (&run, &file)) {
                 Ok(reader) => self.open = Some((reader, file)),
-                // An idle group's last file outlives retention, and possibly its encryption key.
+                // Skip the file if retention does not need its entries. An idle group's last file
+                // is kept beyond the retention period, and its encryption key may have been
+                // retired.
                 Err(_) if self.group.has_expired(run.end.index) => continue,
                 Err(error) => return Err(error),
             }

@@ -34,7 +34,8 @@ pub(super) struct ReplayStart {
 }
 
 impl ReplayStart {
-    /// Returns the start at the part of `shard` in `backup`, whose position is `state`.
+    /// Returns a replay start that loads the state of `shard` from `backup`. `state` is the log
+    /// position of the shard in that backup.
     pub(super) fn in_backup(backup: &File, shard: ShardId, state: RecoveryPoint) -> Self {
         Self { backup: backup.clone(), state, shard, parent: None }
     }

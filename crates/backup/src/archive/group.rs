@@ -29,7 +29,8 @@ pub struct Group {
     pub(super) states: BTreeMap<String, RecoveryPoint>,
     /// The entry that the group's archive must reach, or 0 if that is unknown.
     pub(super) watermark: u64,
-    /// In a sharded cluster, an entry and a time up to which no write has followed that entry.
+    /// In a sharded cluster, a log index, and a time up to which the group accepted no write after
+    /// that index.
     pub(super) end: RecoveryPoint,
 }
 

@@ -12,8 +12,8 @@ use crate::{Destination, File, Name, all_backups_among};
 /// page of a directory requires reading the whole directory.
 const PAGE_MIN: usize = 1000;
 const PAGE_MAX: usize = 64_000;
-/// If the archive ends before the expected entry, each further search goes back this many times as
-/// far.
+/// If the archive ends before the expected entry, the search for its end starts at earlier and
+/// earlier indexes. The distance grows by this factor with each attempt.
 const BACK_TIMES: u64 = 256;
 
 /// Lists the files whose last entry is after `index`, including unverified files. The files are
@@ -62,13 +62,13 @@ pub(super) fn backups_of(
 /// A contiguous range of entries that archive files cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CoveredRange {
-    /// The index just before the chain's first entry.
+    /// The index just before the range's first entry.
     pub(super) after: u64,
     pub(super) end: RecoveryPoint,
 }
 
-/// Adds `run` to `chains`, merging any chains that it connects. `run` must not end before any
-/// chain.
+/// Adds the entries of one file, `run`, to the contiguous ranges in `chains`, and merges the ranges
+/// that the file connects. `run` must not end before any of the ranges.
 pub(super) fn extend(chains: &mut Vec<CoveredRange>, run: &EntryRange) {
     let mut after = run.first - 1;
     while let Some(joined) = chains.pop_if(|last| last.end.index >= after) {
@@ -77,7 +77,7 @@ pub(super) fn extend(chains: &mut Vec<CoveredRange>, run: &EntryRange) {
     chains.push(CoveredRange { after, end: run.end });
 }
 
-/// The chains of the files that have an entry after `index`, the oldest first.
+/// Returns the contiguous ranges that the files with an entry after `index` cover, oldest first.
 pub(super) fn chains_after(
     destination: &dyn Destination,
     cluster: &str,
@@ -90,7 +90,7 @@ pub(super) fn chains_after(
     Ok(chains)
 }
 
-/// The end of the archive, and its last gap if that is after the entry `since`.
+/// Returns the end of the archive, and its last gap if that gap is after the entry `since`.
 pub(super) fn reach(
     destination: &dyn Destination,
     cluster: &str,

@@ -17,8 +17,8 @@ use crate::{Destination, File, Name};
 const HEADER_BYTES_MAX: u64 = 4096;
 /// An upper bound on the header size of a sharded backup, which lists slots and namespace prefixes.
 const TABLE_BYTES_MAX: u64 = 256 * 1024;
-/// The number of backups kept open. A target may lie between the parts of a backup, so that some
-/// groups need the previous backup.
+/// The number of backups kept open. A backup captures its groups at slightly different times, so a
+/// restore target between those times needs the previous backup for some groups.
 const OPEN_MAX: usize = 2;
 
 pub(super) fn point_of(header: &Header) -> RecoveryPoint {
@@ -132,8 +132,8 @@ impl<'a> BackupLoader<'a> {
         Self { destination, engine_dir, open: BTreeMap::new(), digests: BTreeMap::new() }
     }
 
-    /// Loads the part of `shard`, as [`ReplayState::load`] does. [`point_of_backup`] must have
-    /// found it.
+    /// Loads the state of `shard` from the backup `file`, as [`ReplayState::load`] does.
+    /// [`point_of_backup`] must have found the shard in that backup.
     pub(super) fn load(
         &mut self,
         file: &File,
@@ -160,8 +160,8 @@ impl<'a> BackupLoader<'a> {
         load().map_err(|error| ArchiveError::of_backup(destination, file, error))
     }
 
-    /// Returns the digest of the part of `shard`. The first call for a file verifies the whole
-    /// file.
+    /// Returns the digest of the state of `shard` in the backup `file`. The first call for a file
+    /// verifies the whole file.
     pub(super) fn digest(
         &mut self,
         file: &File,

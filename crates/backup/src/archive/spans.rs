@@ -23,7 +23,8 @@ pub struct RestorableSpan {
     pub to: RecoveryPoint,
 }
 
-/// Returns the position in a backup's name. The time only approximates that of its last entry.
+/// Returns the log index and the time in a backup's name. That time only approximates the timestamp
+/// of the backup's last entry.
 pub(super) fn named_point(name: &Name) -> RecoveryPoint {
     RecoveryPoint { index: name.index, at_ms: name.at_ms }
 }
@@ -101,8 +102,9 @@ pub(super) fn common_spans(
     Ok(spans)
 }
 
-/// Returns a name for each group in `backup`, and a name with index 0 for each shard created later.
-/// If the backup's header is unreadable, all shards count as created later.
+/// Returns a `Name` with the cluster ID and log index of each group in `backup`, and a `Name` with
+/// index 0 for each shard created later. If the backup's header is unreadable, all shards count as
+/// created later.
 fn parts_of(destination: &dyn Destination, backup: &(Name, File)) -> io::Result<Vec<Name>> {
     let (name, _) = backup;
     let contents = if name.shards > 0 { if_readable(destination, backup)? } else { None };

@@ -41,7 +41,7 @@ pub struct RebuiltState {
     pub complete_until_ms: u64,
     /// The slots that the group serves.
     pub slots: Slots,
-    /// The record of a shard's keys, or `None` for the root group.
+    /// The namespace and slots that a shard owns, or `None` for the root group.
     pub owner: Option<Ownership>,
 }
 
@@ -144,8 +144,9 @@ pub fn state_at(
         .ok_or_else(|| with_times(ArchiveError::Unreachable(cause.to_owned())))
 }
 
-/// Returns the shard count of the last backup whose parts all precede the target, or else of the
-/// first backup. Backups with more shards are not used, so that the replay passes the later splits.
+/// Returns the shard count of the last backup in which the states of all groups precede the target,
+/// or else of the first backup. Backups with more shards are not used, so that the replay includes
+/// the later splits.
 fn shards_in_backups(groups: &[Group], aim: &ResolvedTarget) -> u16 {
     let is_early = |(name, file): &&(Name, File)| {
         groups.iter().take(usize::from(name.shards) + 1).all(|group| {
@@ -251,7 +252,7 @@ struct ReplayPlanner<'a> {
     root: &'a str,
     group: &'a Group,
     target: Target,
-    /// Backups with more shards are not used.
+    /// The shard count from `shards_in_backups`. Backups with more shards are not used.
     shards: u16,
 }
 

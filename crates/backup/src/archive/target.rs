@@ -18,7 +18,8 @@ use quorate_offline::archive::logged::{self, LoggedWrite, RequestKind};
 use super::{ArchiveError, ArchiveItem, Entries, Group};
 use crate::Destination;
 
-/// The maximum time between the parts of a broadcast command, by the clocks of their leaders.
+/// The maximum difference between the timestamps with which different groups log one broadcast
+/// command, such as FLUSHALL. Each group's leader uses its own clock.
 const BROADCAST_APART_MS: u64 = 10_000;
 /// Writes of named keys are too common to be matched reliably. Only a write in the same millisecond
 /// counts as part of the same request, and a write up to this much earlier causes a warning.
@@ -124,16 +125,17 @@ impl ResolvedTarget {
     }
 }
 
-/// A write that the router may have sent to other groups, too. The parts of one request have equal
-/// values in all of those groups.
+/// A write that the router may have sent to other groups, too. The log entries of one client
+/// request yield equal `MultiGroupWrite` values in all of those groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum MultiGroupWrite {
     /// The router has sent the whole command with this name to several groups.
     Broadcast(&'static str, WriteScope),
     /// A command in this database that is always divided by its keys, such as DEL.
     ByKeys(u8),
-    /// MSET, or a transaction of simple writes, in this database. The log does not show whether the
-    /// keys were cache keys, so every such write in a spread namespace counts.
+    /// MSET, or a transaction of simple writes, in this database. The router divides such a write
+    /// among shards only for cache keys. The log does not show whether the keys were cache keys, so
+    /// every such write in a namespace that is spread by hash slots counts.
     CacheWrite(u8),
 }
 
@@ -201,8 +203,8 @@ impl MultiGroupWrite {
     }
 }
 
-/// Returns the kinds of divided writes in `entry`. An entry of a later version has none, and is
-/// reported when it is replayed.
+/// Returns the writes in `entry` that the router may have sent to other groups, too. Returns none
+/// for an undecodable entry of a later version, which is reported when it is replayed.
 fn divided_writes(entry: &LogEntry) -> BTreeSet<MultiGroupWrite> {
     let mut kinds = BTreeSet::new();
     let read = logged::each_write(entry, &mut |write| kinds.extend(MultiGroupWrite::of(&write)));
@@ -286,8 +288,8 @@ fn around(
     Ok(ResolvedTarget { wanted: Target::BeforeIn(shard, index), at_ms, targets, warnings })
 }
 
-/// Finds the entry of `group` nearest to `at_ms` with one of `kinds`. Only a broadcast command can
-/// be later than `at_ms`.
+/// Finds the entry of `group` that is nearest to `at_ms` and contains one of the writes in `kinds`.
+/// Entries after `at_ms` are considered only if `kinds` has a broadcast command.
 fn nearest(
     destination: &dyn Destination,
     group: &Group,

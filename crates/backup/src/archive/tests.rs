@@ -95,7 +95,8 @@ fn end_of_all_returns_the_highest_index_of_any_cluster_in_the_backup_location() 
     assert_eq!(end_of_all(&place).unwrap(), point(70));
 }
 
-/// A copy of a real backup and the first two files of its archive, and those files.
+/// Copies a real backup and the first two files of its archive to a temporary location. Returns the
+/// location and the two archive files.
 fn real() -> (tempfile::TempDir, Directory, Vec<(EntryRange, File)>) {
     let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/archives/0.4.0");
     let (stored, dir) = (Directory::new(&from), tempfile::tempdir().unwrap());

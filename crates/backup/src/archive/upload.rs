@@ -15,8 +15,9 @@ use super::{ArchiveError, ends, listing, name, read_entries, watermark};
 use crate::destination::check_key;
 use crate::{Destination, File};
 
-/// The maximum number of upload threads, with one per group. A file needs seven S3 requests, so one
-/// thread could not serve all shards within an interval.
+/// The maximum number of upload threads. Below this limit, there is one thread per Raft group. A
+/// file needs seven S3 requests, so one thread could not serve all shards within an archive
+/// interval.
 const THREADS_MAX: usize = 8;
 
 /// Uploads a node's archive files, until the node stops.
@@ -31,8 +32,8 @@ pub(crate) struct Uploader {
 struct UploaderState {
     /// The backup location for archive requests, or `None` while archiving is disabled.
     place: Mutex<Option<Arc<dyn Destination>>>,
-    /// The request queue, and the groups that have been counted for a thread. Any thread handles
-    /// any request.
+    /// The request queue, and the cluster IDs of the groups for which a thread has been started.
+    /// Any thread handles any request.
     errands: Mutex<(mpsc::Receiver<UploadRequest>, BTreeSet<String>)>,
 }
 
@@ -90,7 +91,8 @@ pub fn carry_out(destination: &dyn Destination, upload_request: UploadRequest) {
         UploadRequest::Find { cluster, since, done } => {
             let reach = prepared.and_then(|()| {
                 let reach = listing::reach(destination, &cluster, since)?;
-                // A recovered or restored cluster has no record of the location's encryption.
+                // An empty archive may belong to a recovered or restored cluster, which has no
+                // record of whether the location is encrypted. So check the existing backups.
                 if reach.end.index == 0 {
                     check_key(destination, &cluster)?;
                 }
@@ -105,7 +107,8 @@ pub fn carry_out(destination: &dyn Destination, upload_request: UploadRequest) {
         }
         UploadRequest::StoreEnds { cluster, by, ends, done } => {
             let stored = prepared.and_then(|()| match ends.as_slice() {
-                // One index without a time says nothing about idle groups, so it is a watermark.
+                // A single index without a time says nothing about idle groups, so store it as a
+                // watermark instead of an `.ends` file.
                 [RecoveryPoint { index, at_ms: 0 }] => {
                     watermark::raise(destination, &cluster, *index)
                 }
@@ -135,7 +138,8 @@ fn store(
     }
     let file = File { name: partial, bytes: upload.finish()? };
     let remove_partial = |_: &ArchiveError| {
-        // Otherwise each attempt would leave a file. If this fails too, the next backup removes it.
+        // Remove the temporary file, or each failed attempt would leave one behind. If the removal
+        // fails too, the next backup removes the file.
         drop(destination.remove(&file.name));
     };
     read_entries(destination, (run, &file), &mut |_| Ok(())).inspect_err(remove_partial)?;

@@ -72,7 +72,8 @@ pub fn verify(
     Ok(results)
 }
 
-/// The backups of `group` that a replay passes, unless it begins at a fork.
+/// Returns the backups of `group` that the verification covers, unless the replay begins at the
+/// split that created the group.
 fn backups_since(
     destination: &dyn Destination,
     group: &Group,
@@ -123,7 +124,8 @@ fn verify_group(
             ReplayStart::in_backup(&backup.1, group.shard, point_of_backup(destination, &backup)?)
         };
         if has_ended && group.is_sharded {
-            // Only verify the file. Loading each idle shard would reread all parts before its own.
+            // Only verify the file. Loading each idle shard would reread the data of all shards
+            // that precede it in the backup.
             reader.digest(&start.backup, group.shard)?;
             continue;
         }

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::namespace::NamespaceId;
 use quorate_offline::backup::{BackupCounts, DatabaseCounts, ShardCounts};
 
-/// A set of keys whose losses are judged separately. No scope includes the listed caches.
+/// A set of keys whose losses are judged separately. No scope includes the keys under the prefixes
+/// that the operator has declared to be caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KeyScope {
     /// The keys of all databases and namespaces.
@@ -55,7 +56,8 @@ pub(super) fn compare(
         for (db, database) in (0..).zip(&old.databases) {
             let scope = KeyScope::Database(old.namespace, db);
             let successor = successor_in(new, database);
-            // A shard also discards a database that a split has moved to another namespace.
+            // A database that is missing from the shard was not necessarily flushed: a shard also
+            // discards a database that a split has moved to another namespace.
             let has_moved = || !later.namespaces.under(db, b"").contains(&old.namespace);
             if successor.is_none() && database.keys > 0 && !has_moved() {
                 flushed.insert(scope);
@@ -85,7 +87,8 @@ pub(super) fn compare(
     changes
 }
 
-/// Returns the database of `shard` that continues `database`, or `None` after a flush.
+/// Returns the database of `shard` with the same physical ID as `database`, or `None` after a
+/// flush.
 fn successor_in<'a>(
     shard: &'a ShardCounts,
     database: &DatabaseCounts,
@@ -138,7 +141,8 @@ pub(super) mod tests {
         }
     }
 
-    /// A shard of which only the header of a backup from an earlier release is known.
+    /// Returns a shard whose total key count is known but whose databases are not, as in the header
+    /// of a backup from an earlier release.
     fn unread(namespace: u16, keys: u64) -> ShardCounts {
         ShardCounts { keys, ..shard(namespace, &[]) }
     }

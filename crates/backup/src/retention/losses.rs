@@ -23,7 +23,8 @@ const STEPS_MAX: usize = 4;
 const LOSSES_MAX: usize = 4;
 /// Like `LOSSES_MAX`, for a single database. It is lower because a cluster can have many databases.
 const DATABASE_LOSSES_MAX: usize = 2;
-/// Counting downloads the start of a backup. Backups beyond this many stay until a later round.
+/// The maximum number of backups that one retention run compares, because counting a backup's keys
+/// downloads the start of the file. The remaining backups stay until a later run.
 const COUNTED_MAX: usize = 1000;
 
 type Backups<'a> = &'a [(Name, File)];
@@ -93,7 +94,8 @@ fn protected_files<'a>(
                 for loss in findings.losses.into_iter().filter(|loss| is_current(loss.backups)) {
                     losses.entry(loss.scope).or_default().push(loss);
                 }
-                // Only the newest backups can be undecided, so they need no limit.
+                // Keep the backups of a decline that may still become a large loss. That applies
+                // only to the newest backups, so their number needs no limit.
                 if findings.is_undecided {
                     kept.extend(window);
                 }

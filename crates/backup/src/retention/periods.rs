@@ -1,10 +1,11 @@
 //! Selects the daily and weekly backups to keep among the backups that exceed the count or age
 //! limit.
 //!
-//! Each day or week keeps its backup with the most keys outside the listed caches, so an empty
-//! backup after a FLUSHALL never replaces a useful one. File sizes cannot be used, because backups
-//! contain flushed keys until those keys are cleaned up. Periods without a backup are not counted,
-//! so a cluster that was shut down for a month loses no backups.
+//! Each day or week keeps its backup with the most keys, not counting keys under the prefixes that
+//! are declared to be caches. So an empty backup after a FLUSHALL never replaces a useful one. File
+//! sizes cannot be used, because backups contain flushed keys until those keys are cleaned up.
+//! Periods without a backup are not counted, so a cluster that was shut down for a month loses no
+//! backups.
 
 use std::io;
 

@@ -70,7 +70,8 @@ impl Options {
         let mut profile = self.profile(&variable);
         let files = profile.load()?;
         if self.credentials_file.is_some() && self.profile.is_none() {
-            // AWS_PROFILE may be intended for other files, and this file may have no profiles.
+            // Fall back to the default profile: AWS_PROFILE may be intended for other files, and
+            // the configured credentials file may have no profiles.
             if files.first().is_none_or(|file| !file.sections.contains_key(&profile.name)) {
                 DEFAULT.clone_into(&mut profile.name);
             }
@@ -126,7 +127,8 @@ impl Options {
         };
         let config = usual("AWS_CONFIG_FILE", "config");
         let files = match &self.credentials_file {
-            // Read the AWS config only on request, so that a node's settings work for any user.
+            // With an explicit credentials file, read the AWS config file only if Quorate's profile
+            // setting or AWS_CONFIG_FILE is set, so that a node's settings work for any user.
             Some(file) => {
                 let is_meant = self.profile.is_some() || variable("AWS_CONFIG_FILE").is_some();
                 [Some((file.clone(), FileOrigin::Setting)), config.filter(|_| is_meant)]

@@ -11,7 +11,8 @@ pub(super) const DEFAULT: &str = "default";
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The prefixes with which shells set a variable.
 const SETTERS: [&str; 6] = ["export ", "declare -x ", "set -gx ", "set -x ", "set ", "$env:"];
-/// The columns after the first word of a line that `--output text` writes.
+/// For each first word of a line in the AWS CLI's `--output text` format, the names of the columns
+/// that follow the word.
 const TEXT_LINES: [(&str, &[&str]); 3] = [
     ("CREDENTIALS", &["AccessKeyId", "Expiration", "SecretAccessKey", "SessionToken"]),
     ("ROLECREDENTIALS", &["AccessKeyId", "Expiration", "SecretAccessKey", "SessionToken"]),

@@ -100,7 +100,8 @@ fn the_retry_duration_depends_on_the_error_and_the_request() {
     let renewed = bucket_with(Options { endpoint, credentials_file, ..Options::default() });
     let part = Request::of_transfer("write", Method::Put, String::new());
     let list = Request::new("list", Method::Get, String::new());
-    // The retry seconds for a listing, a part, and a part with credentials that can't be renewed.
+    // `expected` is the retry time in seconds for a listing, for the upload of a part, and for the
+    // upload of a part with credentials that can't be renewed.
     for (status, code, expected) in [
         (503, "SlowDown", Some([10, 300, 300])),
         (500, "InternalError", Some([10, 300, 300])),

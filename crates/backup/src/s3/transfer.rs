@@ -60,7 +60,8 @@ impl<'a> Multipart<'a> {
         self.add(with_content(self.part(), body))
     }
 
-    /// Adds `bytes` of the object that `headers` name.
+    /// Adds a part of `bytes` bytes, which the server copies from the source object that `headers`
+    /// specify.
     pub(super) fn copy(
         &mut self,
         headers: Vec<(&'static str, String)>,

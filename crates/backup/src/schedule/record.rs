@@ -76,8 +76,8 @@ impl RecordClient {
         backup.map_err(|error| error.to_string())
     }
 
-    /// Replaces the record if it has `version`. Returns the entry's timestamp if that has
-    /// certainly happened.
+    /// Replaces the backup record if it has `version`. Returns the log entry's timestamp if the
+    /// record was certainly replaced.
     fn write(&mut self, version: u64, not_before_ms: u64, history: &History) -> Option<u64> {
         let [number, not_before] = [version, not_before_ms].map(|it| it.to_string().into_bytes());
         let call =

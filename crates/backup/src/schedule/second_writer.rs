@@ -43,7 +43,8 @@ pub(super) fn find(
     Ok(None)
 }
 
-/// False if the file is gone, is damaged, or only has the name of this backup.
+/// Returns false if `file` is missing or damaged, or if its header has another log index than
+/// `name`.
 fn is_backup(destination: &dyn Destination, name: &Name, file: &File) -> io::Result<bool> {
     match contents_of(destination, file) {
         Ok(contents) => Ok(contents.header.index.0 == name.index),

@@ -25,9 +25,9 @@ pub(super) fn due_ms(history: &History, every_ms: u64) -> u64 {
     history.last.as_ref().map_or(0, |last| (last.at_ms / every_ms + 1).saturating_mul(every_ms))
 }
 
-/// True if the archive continues after a gap, because only a later backup makes those entries
-/// useful. Until it continues, each log truncation widens the gap, and a backup for each would
-/// displace the older backups prematurely.
+/// True if the archive has entries after a gap, which can be restored only with a later backup. No
+/// backup is due until archiving has resumed: each log truncation widens the gap until then, and a
+/// backup after each truncation would displace the older backups prematurely.
 pub(super) fn is_due_after_gap(archive: &ArchiveStatus) -> bool {
     let own = archive.gap.filter(|_| archive.shard_of_gap.is_none());
     own.zip(archive.end).is_some_and(|(gap, end)| end.index > gap.last)
@@ -63,8 +63,8 @@ fn rank(status: &Status, history: &History) -> u32 {
     if members <= 1 {
         0
     } else if history.failures_in_a_row >= 2 {
-        // Rotate through all members, since even the leader may be the only one to reach the
-        // destination.
+        // After repeated failures, the members take turns at going first. That includes the leader,
+        // which may be the only member that can reach the destination.
         u32::from(own.map(|own| own as u64) != Some(history.failures_in_a_row % members))
     } else if history.failure.as_ref().is_some_and(|failure| failure.by == status.id) {
         3

@@ -29,8 +29,8 @@ impl NodeEndpoint {
         let slow = |_| "the request timed out".to_owned();
         let dialled = tokio::time::timeout(PATIENCE, net.connect(&self.addr)).await;
         let mut stream = dialled.map_err(slow)?.map_err(text)?;
-        // With HTTP/1.0 the body ends with the connection. The file's own end shows whether it is
-        // complete.
+        // With HTTP/1.0 the body ends with the connection. The backup file's trailer shows whether
+        // the download is complete.
         let line = format!("GET {path} HTTP/1.0");
         self.write_request(&mut stream, &line, &serde_json::Value::Null).await.map_err(text)?;
         let mut bytes = Vec::new();

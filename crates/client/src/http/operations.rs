@@ -176,7 +176,7 @@ pub fn check_split(duration: Duration, change: NamespaceChange<'_>) -> Operation
     watch_traffic(duration, json!({ "prefixes": prefixes, "spread": change.spreads }))
 }
 
-/// Reads the cache list.
+/// Reads the list of cache prefixes, whose keys may be evicted.
 pub fn caches() -> Operation<CacheList> {
     Operation::new("GET /v1/cluster/caches", Value::Null)
 }

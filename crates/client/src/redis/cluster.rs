@@ -26,7 +26,7 @@ struct ConnectionState {
     way_in: Endpoint,
     greeting: ConnectHook,
     connection: Option<Connection>,
-    /// The node addresses that the last greeting returned.
+    /// The node addresses that the `ConnectHook` returned for the last new connection.
     learned: Vec<String>,
 }
 
@@ -117,8 +117,8 @@ impl Cluster {
         done.map_err(StepError::Broken)?
     }
 
-    /// Switches to a node that has a majority. If there is none, any node can still report the
-    /// problem.
+    /// Switches to a node that can reach a majority. If there is none, the failure is ignored,
+    /// because any node can report the problem in reply to the caller's own request.
     pub fn prefer_one_that_serves(&mut self) {
         if self.nodes.addrs().len() > 1 {
             drop(self.read(&[b"DBSIZE"]));

@@ -69,7 +69,8 @@ impl Endpoint {
             stream,
             input: Vec::new(),
             taken: 0,
-            // A frozen process still accepts connections.
+            // Use the connect timeout for the first replies too, because a frozen server process
+            // still accepts connections.
             silence_max: CONNECT_TIME_MAX,
             decoder: Decoder::new(),
             executor,
@@ -98,7 +99,8 @@ impl Endpoint {
         Err(StepError::Failed(text).within(&self.addr))
     }
 
-    /// Adds the flag that fixes a failure of TLS.
+    /// Appends advice to the TLS error `text` that names the command-line flag that fixes the
+    /// error.
     fn advised(&self, text: String) -> String {
         if self.flags == "--" {
             return advice::on_tls(text);

@@ -9,12 +9,14 @@ use std::path::Path;
 
 use super::{Content, Kind, alternatives};
 
-/// Some declared names, separated by spaces, and the content that they store.
+/// The names of some constants or fields in the source, separated by spaces, and the kind of
+/// content that is stored under those names.
 type ContentMapping = (&'static str, Option<Content>);
 
 const INTERNAL: Option<Content> = None;
 
-/// The key spaces. All data types share their spaces, and [`Content::Keys`] contains the type.
+/// The tags of the storage engine's key spaces. All Redis data types share the same spaces, so one
+/// [`Content::Keys`] stands for all types.
 const SPACES: &[ContentMapping] = &[
     ("META SUB SLOT EXPIRY FIELDS", Some(Content::Keys(Kind::String))),
     ("PRESENT PAST CHANGES", Some(Content::VersionedKeys)),

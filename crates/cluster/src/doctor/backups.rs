@@ -97,7 +97,8 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
     let Some(BackupStatus { schedule: its, .. }) = &other.backup else {
         return Some(format!("{} has no backup schedule, but {id} has one", other.id));
     };
-    // Releases up to 0.4.0 don't have this setting, so an operator could not make it equal.
+    // Compare `keep_before_loss` only if both members report it. Releases up to 0.4.0 don't have
+    // the setting, so an operator could not make it equal.
     let before_loss = its.keep_before_loss.zip(schedule.keep_before_loss);
     let settings = [
         ("backup-to", its.destination != schedule.destination),

@@ -122,7 +122,8 @@ mod tests {
             let text = diagnose(thread, [80, 5, 30], other);
             assert!(text.starts_with(&format!("thread {thread} is 85 % busy")), "{text}");
             assert!(text.contains(advice), "{text}");
-            // Spreading a database by hash slots breaks most applications.
+            // The advice must not suggest `shard grow`, because spreading a database by hash slots
+            // breaks most applications.
             assert!(!text.contains("shard grow"), "{text}");
         }
     }

@@ -11,16 +11,20 @@ use super::finding::{Finding, Severity};
 use super::load::{NodeLoad, REDACTED, UserUsage};
 use super::report::Report;
 
-/// A user whose recent writes waited for less time has only sent a short burst.
+/// A user is reported only if the user's recent writes have waited at least this long. A shorter
+/// wait indicates only a short burst.
 const WAIT_MIN: Duration = Duration::from_millis(500);
-/// A lower recent cost cannot saturate a healthy cluster. Light users also wait during a disk stall
-/// or an election, but are not the cause.
+/// A user is reported only from this recent write cost on, because less cannot saturate a healthy
+/// cluster. Light users also wait during a disk stall or an election, but are not the cause.
 const COST_MIN: u64 = 8 << 20;
-/// If the largest user has a smaller share, stopping that user would hardly help.
+/// The minimum share of the write cost or of the used buffers for which a user is reported.
+/// Stopping a user with a smaller share would hardly help.
 const SHARE_PERCENT_MIN: u64 = 25;
-/// Large consumers are paused before they exceed 75% of the pool, so this threshold is lower.
+/// The buffer pool usage from which the largest user is reported. It is below 75%, because the node
+/// pauses large consumers before they exceed that share of the pool.
 const POOL_PERCENT_MIN: u64 = 50;
-/// A client that does not read is already paused once an eighth of the pool is used.
+/// The lower threshold that applies if the user's buffers mainly hold unread replies. A client that
+/// does not read its replies is already paused once an eighth of the pool is used.
 const POOL_PERCENT_MIN_FOR_READERS: u64 = 12;
 
 pub(super) fn findings(answered: &[&Report]) -> Vec<Finding> {

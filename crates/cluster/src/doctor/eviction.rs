@@ -6,7 +6,8 @@ use quorate_api::{CommandId, command};
 use super::finding::{Finding, Severity};
 use super::report::Report;
 
-/// Returns the number of blocked clients in the text of INFO, or 0 if there is a cache list.
+/// Returns the number of blocked clients in the text of INFO, or 0 if eviction is restricted to a
+/// list of cache prefixes.
 pub(super) fn unprotected_workers(info: &str) -> u64 {
     if info.lines().any(|line| line == "has_cache_list:1") {
         return 0;

@@ -111,8 +111,8 @@ pub struct Report {
     pub alarms: Vec<ReportedAlarm>,
     /// True if the node has keys that the eviction policy may evict.
     pub can_evict: bool,
-    /// The number of clients in blocking commands, if no cache list protects their queues from
-    /// eviction.
+    /// The number of clients in blocking commands, or 0 if a list of cache prefixes protects their
+    /// queues from eviction.
     pub unprotected_workers: u64,
     /// The effective values of the settings that determine the topology that clients see.
     /// Settings that the node's version does not report are missing.
@@ -135,8 +135,8 @@ pub struct Report {
     pub holds_expiry: bool,
     /// True while requests for versioned keys are rejected because an etcd import has not finished.
     pub imports_versioned: bool,
-    /// The status of scheduled backups. Of the history, INFO has only names and the reason for a
-    /// failure.
+    /// The status of scheduled backups. The backup history is incomplete, because INFO includes
+    /// only its names and the reason for a failure.
     pub backup: Option<BackupStatus>,
     /// On a leader, how far its wall clock is ahead of the clock for key expiry.
     pub clock_ahead_ms: i64,

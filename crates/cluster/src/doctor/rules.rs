@@ -38,7 +38,8 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[ClockOffset<'_>]
     }
     let (of_backups, others): (Vec<_>, _) =
         ReportedAlarm::among(answered).into_iter().partition(|alarm| alarm.is_about_backups());
-    // Imports and blocked shards have their own findings, which older members can cause, too.
+    // Skip the alarms for imports and blocked shards. Separate findings cover both conditions, and
+    // also work with older members.
     let reported_elsewhere = [AlarmKind::Importing, AlarmKind::ShardsBlocked];
     for alarm in others.into_iter().filter(|it| !reported_elsewhere.iter().any(|kind| it.is(*kind)))
     {
@@ -86,7 +87,7 @@ pub fn of_member(report: &Report) -> Vec<Finding> {
     findings
 }
 
-/// Whether `from` knows a leader.
+/// Returns the finding on whether the node that sent `from` knows a leader.
 pub fn leader(from: &Report) -> Finding {
     match from.leading() {
         Some(leader) => {
@@ -113,7 +114,7 @@ pub(super) const BRING_BACK: &str = "restart or reconnect voters until a majorit
                                      if they are permanently lost, run \
                                      `quorate recover --data-dir DIR --dry-run`";
 
-/// Whether `from` reaches enough voters.
+/// Returns the finding on whether the node that sent `from` can reach enough voters.
 pub fn voters(from: &Report) -> Finding {
     let voters: Vec<_> = from.members.iter().filter(|member| member.voter).collect();
     let alive = voters.iter().filter(|member| member.alive).count();
@@ -311,7 +312,8 @@ const CONNECTIONS_MAX: u64 = 1_000_000;
 fn limits_of(report: &Report) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (used, most) = report.memory;
-    // A cache is meant to be at its limit, and the memory alarm is more specific than this finding.
+    // Skip this finding if the node can evict keys, because a cache is meant to be at its limit, or
+    // if the more specific memory alarm is raised.
     let is_told = report.alarms.iter().any(|alarm| alarm.is(AlarmKind::MemoryFull));
     if most > 0 && used > most / 10 * 9 && !report.can_evict && !is_told {
         findings.push(Finding::new(

@@ -25,8 +25,8 @@ pub struct Shard {
     pub data_bytes: u64,
     /// The disk space that the log, the snapshot and the engine use.
     pub disk_bytes: u64,
-    /// On the shard's leader, true if a change to users, functions or settings has remained
-    /// unapplied for several seconds.
+    /// On the shard's leader, true if the shard has not applied the root group's latest change to
+    /// users, functions or settings for several seconds.
     pub lacks_copy: bool,
     /// The nodes that should vote. Empty if the shard uses the root group's voters.
     pub placement: Vec<String>,
@@ -78,9 +78,9 @@ impl Shard {
         Some(shard)
     }
 
-    /// Returns the best view of each shard, which is its newest leader's if that is among the
-    /// `reports`. Otherwise a replica's own view is preferred, because second-hand views may be
-    /// outdated.
+    /// Returns the most reliable report about each shard: the report of the leader with the highest
+    /// term, if `reports` has one. Otherwise a node with a replica is preferred, because other
+    /// nodes have only second-hand information, which may be outdated.
     pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
         let mut all = Vec::from_iter(reports.iter().flat_map(|report| &report.shards));
         all.sort_by_key(|it| {

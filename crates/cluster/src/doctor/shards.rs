@@ -15,9 +15,11 @@ use super::shard::Shard;
 use super::spread::{self, NAMED_MAX};
 use crate::NEVER_MERGED;
 
-/// A shard stands out if it has this many times the average of the others.
+/// A shard is reported as uneven if its size or load is this many times the average of the other
+/// shards.
 const UNEVEN: u64 = 3;
-/// Shards below this size, or below the next constant's load, are not reported as uneven.
+/// A shard's size is not reported as uneven below this value, nor its load below
+/// `NOTABLE_COMMANDS`.
 const NOTABLE_BYTES: u64 = 64 * 1024 * 1024;
 const NOTABLE_COMMANDS: u64 = 100_000;
 
@@ -52,7 +54,8 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
     const WHAT: &str = "shard leaders";
     let unled = Vec::from_iter(best.iter().filter(|it| it.leader().is_none()).map(|it| it.shard));
     if !unled.is_empty() {
-        // If the root has no leader either, its finding has the same cause.
+        // If no shard has a leader and the root group has none either, the root group's finding
+        // already reports the cause.
         let is_told = unled.len() == best.len() && from.leader == 0;
         let found = who_leads(None, &from.name_shards(&unled));
         return (!is_told).then(|| Finding::new(WHAT, Severity::Wrong, found, BRING_BACK));
@@ -108,7 +111,8 @@ fn of_shard(from: &Report, shard: &Shard) -> impl Iterator<Item = Finding> + use
 fn silent_voters(from: &Report, shard: &Report) -> Option<Finding> {
     let machine = |id: &str| from.members.iter().find(|it| it.id == id);
     let is_there = |id: &str| machine(id).is_some_and(|it| it.alive || !it.voter);
-    // A new leader has not heard from any member yet, although its links are up.
+    // Use `silent_ms` instead of `alive`, because a new leader has not heard from any member yet,
+    // although its connections are up.
     let silent = shard.members.iter().filter(|it| it.voter && it.silent_ms > 0 && is_there(&it.id));
     let silent = Vec::from_iter(silent.map(|it| it.id.as_str())).join(", ");
     let Finding { state, found, .. } = rules::voters(shard);

@@ -8,7 +8,8 @@ use quorate_api::scope::CrossSlotReport;
 use super::finding::{Finding, Severity};
 use super::report::Report;
 
-/// Long enough that the failure of a nightly job is still reported on the next day.
+/// How long a CROSSSLOT error is reported: long enough that the failure of a nightly job is still
+/// visible on the next day.
 const REPORTED_FOR: Duration = Duration::from_hours(24);
 
 /// Extracts the node's CROSSSLOT errors from `INFO shards`.

@@ -16,8 +16,8 @@ const MEMBER_BYTES: u64 = 16 << 20;
 const BALANCE: &str = "run `quorate shard balance` to spread the shards over the nodes that have \
                        free capacity, or `quorate shard balance --dry-run` to preview the moves";
 
-/// Returns the findings about shard distribution according to `from`. `best` has the best view of
-/// each shard.
+/// Returns the findings about shard distribution according to `from`. `best` contains the most
+/// reliable report about each shard.
 pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     const WHAT: &str = "splits and moves";
     let advice = "splits and moves resume automatically once the cause is fixed. `quorate shard \
@@ -49,12 +49,14 @@ fn hosts(from: &Report) -> Vec<&Member> {
     from.members.iter().filter(|it| it.alive).filter(may_vote).collect()
 }
 
-/// Checks whether one node holds much more than another. Shards are weighted as in a balance.
+/// Checks whether one node stores much more shard data than another. Shards have the same weights
+/// as in `quorate shard balance`.
 fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     const WHAT: &str = "machines";
     let hosts = hosts(from);
     if best.iter().all(|it| it.placement.is_empty()) {
-        // Up to five voters, or the policy's voters plus one spare, serve fault tolerance.
+        // Up to five nodes, or the policy's voters plus one spare, are justified by fault tolerance
+        // alone. Suggest balancing only if there are more nodes.
         let needed = from.policy.as_ref().map_or(5, |policy| policy.voters + 1);
         let found = format!("each of the {} nodes stores every shard", hosts.len());
         return (hosts.len() > needed)

@@ -25,7 +25,8 @@ impl Serialize for Binary {
         if let Ok(text) = str::from_utf8(&self.0) {
             return serializer.serialize_str(text);
         }
-        // Stream the base64 text, so that a value whose response is too large allocates no memory.
+        // Stream the base64 text, so that no encoded copy of the value is allocated for a response
+        // that turns out to be too large.
         let base64 = Base64Display::new(&self.0, &BASE64_STANDARD);
         let mut map = serializer.serialize_map(Some(1))?;
         map.serialize_entry("base64", &format_args!("{base64}"))?;

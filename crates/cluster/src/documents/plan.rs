@@ -9,11 +9,12 @@ use super::prefix::Prefixes;
 pub struct Plan {
     /// The requested duration of the watch.
     pub watch_ms: u64,
-    /// The busiest groups of keys, in descending order. Empty if one given split was checked.
+    /// The busiest groups of keys, in descending order. Empty if the request only asked to check
+    /// one specific split.
     pub groups: Vec<Group>,
     /// Requests that would fail after the split.
     pub broken: Vec<IncompatibleRequest>,
-    /// The nodes whose traffic is missing. If there are any, no group has a command.
+    /// The nodes whose traffic is missing. If there are any, no group has a proposed `command`.
     pub unwatched: Vec<UnobservedNode>,
     /// Sentences for the operator.
     pub warnings: Vec<String>,
@@ -32,10 +33,11 @@ pub struct Group {
     pub writes: u64,
     /// Some of the clients that sent the requests.
     pub clients: Vec<Client>,
-    /// The command that splits the group off. It assumes that the earlier groups' commands have
-    /// run.
+    /// The CLI command that moves the group to its own shards. It assumes that the earlier groups'
+    /// commands have run.
     pub command: Option<String>,
-    /// Why the group has no command, or why a cache is not spread.
+    /// Why no command is proposed for the group, or why the command does not spread a cache over
+    /// several shards.
     pub note: Option<String>,
 }
 

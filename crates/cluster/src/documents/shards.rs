@@ -44,7 +44,8 @@ pub struct Shard {
     pub leader: Option<String>,
     /// The shard's replicas.
     pub members: Vec<Replica>,
-    /// The nodes that should vote. Until the first balance, the root group's voters do.
+    /// The nodes that should vote in the shard. Until the shards are first balanced, the root
+    /// group's voters vote in every shard.
     pub placement: Option<Vec<String>>,
     /// The replica's Raft role.
     pub role: String,

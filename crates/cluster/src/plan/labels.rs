@@ -1,4 +1,4 @@
-//! Chooses the prefix under which a key's traffic is counted.
+//! Chooses a key's *label*: the key prefix under which the key's traffic is counted.
 //!
 //! Invariant: a key's label is the longest of all possible labels that the key starts with. A
 //! namespace made of labels therefore contains a key exactly if it contains the key's label.
@@ -9,7 +9,8 @@ use quorate_api::prefix::{PrefixMap, PrefixSet};
 /// A database and a key prefix.
 pub(super) type KeyPrefix = (u8, Vec<u8>);
 
-/// A longer segment is unlikely to name an application. Two segments must fit into a prefix.
+/// The maximum length of a colon-terminated segment of a label. A longer segment is unlikely to
+/// name an application, and two segments must fit into a prefix.
 const SEGMENT_BYTES_MAX: usize = quorate_api::limits::PREFIX_BYTES_MAX / 2;
 /// A segment with more digits is considered an ID.
 const DIGITS_MAX: usize = 4;
@@ -26,8 +27,9 @@ fn lengths<T: Copy + PartialEq>(map: &PrefixMap<T>) -> PrefixMap<usize> {
         .expect("the number of prefixes is unchanged")
 }
 
-/// Returns the length of the name and the colon at the start of `key`, or 0 if there is no name. A
-/// leading colon belongs to the name, because Django's keys start with `:1:`.
+/// Returns the length of the first segment of `key` including its colon, such as `user:`, or 0 if
+/// `key` has no such segment or the segment looks like an ID. A leading colon belongs to the
+/// segment, because Django's keys start with `:1:`.
 fn name_length(key: &[u8]) -> usize {
     let colon = key.iter().take(SEGMENT_BYTES_MAX).skip(1).position(|byte| *byte == b':');
     let Some(name) = colon.and_then(|at| key.get(..=at)) else { return 0 };
@@ -46,7 +48,8 @@ impl PrefixTable {
         Self { namespaces: lengths(namespaces.prefixes()), caches: lengths(caches) }
     }
 
-    /// Returns the label of `key`. A cache or a database other than 0 counts as one application.
+    /// Returns the prefix under which the traffic of `key` is counted. A cache or a database other
+    /// than 0 counts as one application, so its keys are not divided by their segments.
     pub(super) fn of_key(&self, db: u8, key: &[u8]) -> KeyPrefix {
         let mut length = self.configured_length(db, key);
         if db == 0 && !self.caches.contains(db, key) {

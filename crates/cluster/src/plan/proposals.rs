@@ -66,7 +66,8 @@ pub(super) struct Group {
     pub(super) note: Option<String>,
 }
 
-/// Returns the busiest groups, in descending order. Each command assumes the earlier commands.
+/// Returns the busiest groups of prefixes, in descending order. Each group's proposed command
+/// assumes that the commands of the earlier groups have run.
 pub(super) fn propose(
     summary: &mut Summary,
     labels: &PrefixTable,
@@ -75,7 +76,8 @@ pub(super) fn propose(
 ) -> Vec<Group> {
     join_searched(summary);
     join_families(summary, labels);
-    // The new rows of parents can also lie under a pattern.
+    // Repeat this step, because `join_families` adds rows for parent prefixes, which a request's
+    // key pattern can also cover.
     join_searched(summary);
     let mut all = summary.groups();
     all.sort_by_key(|rows| Reverse(requests_of(rows)));
@@ -130,8 +132,9 @@ fn join_searched(summary: &mut Summary) {
     }
 }
 
-/// Joins prefixes such as `rq:job:` and `rq:worker:` with their parent, because they belong to one
-/// application. That also holds for BullMQ's queues, which only a flow's rare requests combine.
+/// Puts prefixes such as `rq:job:` and `rq:worker:` into one group with their parent `rq:`, because
+/// they belong to one application. That also holds for BullMQ's queues, although only the rare
+/// requests of a BullMQ flow use several queues together.
 fn join_families(summary: &mut Summary, labels: &PrefixTable) {
     let mut families = BTreeMap::<KeyPrefix, BTreeSet<KeyPrefix>>::new();
     for row in &summary.rows {
@@ -141,7 +144,8 @@ fn join_families(summary: &mut Summary, labels: &PrefixTable) {
             child = parent;
         }
     }
-    // Order matters: a longer parent gets its row before it is examined as a child.
+    // Order matters: process longer prefixes first, so that a parent prefix has its row in the
+    // summary before it is examined as the child of a shorter prefix.
     for (parent, children) in families.iter().rev() {
         let rows = summary.rows.iter().filter(|row| children.contains(&row.label));
         let mut groups = BTreeSet::from_iter(rows.map(|row| row.group));
@@ -152,7 +156,8 @@ fn join_families(summary: &mut Summary, labels: &PrefixTable) {
     }
 }
 
-/// Returns the labels of the sorted `rows` that lie under no other of these labels.
+/// Returns the prefixes of the sorted `rows`, except those that start with the prefix of another
+/// row.
 fn outermost(rows: &[&PrefixTraffic]) -> Vec<Prefix> {
     let mut labels = Vec::from_iter(rows.iter().map(|row| &row.label));
     labels.dedup_by(|inner, outer| covers(outer, inner));
@@ -160,9 +165,9 @@ fn outermost(rows: &[&PrefixTraffic]) -> Vec<Prefix> {
 }
 
 struct Planner<'a> {
-    /// The namespaces after the commands so far.
+    /// The shard map that results from the commands that were proposed so far.
     map: ShardMap,
-    /// The number of shards after the commands so far.
+    /// The number of shards that results from the commands that were proposed so far.
     shards: usize,
     all: &'a [Vec<&'a PrefixTraffic>],
     benefit: SplitThresholds,
@@ -236,7 +241,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Plans the split, and checks the other groups, whose prefixes can lie under `prefixes`.
+    /// Returns the shard map after splitting off `prefixes`. Fails if the split would separate the
+    /// keys of any group, because another group's prefixes can start with one of `prefixes`.
     fn after_split(&self, prefixes: &[Prefix], shards: usize) -> Result<ShardMap, String> {
         let split = self.map.plan_namespace(prefixes)?;
         let after = self.map.after(&split).ok_or("the shard map does not permit this split")?;

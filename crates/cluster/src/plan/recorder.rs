@@ -69,7 +69,8 @@ fn describe_access(&(usage, db, bytes): &Access<'_>) -> String {
     if db == 0 { text } else { format!("{text} in database {db}") }
 }
 
-/// Describes the first access, and an access that conflicts with the first in `table`.
+/// Describes the first key or pattern in `accesses`, and one that has a different scope under the
+/// namespaces of `table`.
 fn conflicting_keys(table: &Namespaces, accesses: &[Access<'_>]) -> Vec<String> {
     let scope = |&(usage, db, bytes): &Access<'_>| match usage {
         AccessKind::Key => Some(table.scope_of_key(db, bytes)),
@@ -154,7 +155,8 @@ impl Recorder {
         }
     }
 
-    /// Returns a name that the client's node and the script's node compute alike.
+    /// Returns an identifier for a script run. The node that serves the client and the node that
+    /// executes the script compute the same identifier.
     fn kind_of_script(&self, run: &ScriptRun) -> String {
         let namespace = scope_of_run(&self.rules.future, run).namespace;
         format!("{:x}/{}/{namespace}", run.fingerprint, run.db)
@@ -169,7 +171,8 @@ impl Recorder {
         }
     }
 
-    /// Updates the rows of the request's keys, and joins the rows if they must share a shard.
+    /// Counts the request in the summary rows of its keys' prefixes, and puts the rows into one
+    /// group if the keys must share a shard.
     fn count(
         &mut self,
         request: ObservedAccess<'_>,
@@ -204,11 +207,13 @@ impl Recorder {
         }
     }
 
-    /// Joins the rows that one connection writes, because they belong to one application. Its
-    /// frequent requests may use one prefix each, while a rare request combines the prefixes. For
-    /// example, Sidekiq enqueues with two commands, but clears a queue in a transaction.
+    /// Puts the prefixes that one connection writes to into one group, because they belong to one
+    /// application. The application's frequent requests may use one prefix each, while a rare
+    /// request combines the prefixes. For example, Sidekiq enqueues with two commands, but clears a
+    /// queue in a transaction.
     ///
-    /// A listed cache is exempt, because the operator has declared its keys disposable.
+    /// Prefixes on the cache list are exempt, because the operator has declared their keys
+    /// disposable.
     fn join_written_keys(
         &mut self,
         origin: Origin<'_>,

@@ -10,7 +10,7 @@ use quorate_api::{Call, OwnedCall};
 
 use super::labels::PrefixTable;
 
-/// The layouts that a watch compares.
+/// The current and the planned namespaces, under both of which each observed request is routed.
 #[derive(Clone, Debug)]
 pub(super) struct RoutingRules {
     pub(super) is_sharded: bool,
@@ -55,7 +55,8 @@ impl RoutingRules {
 
     /// Returns true if `request` fails even without a further split.
     pub(super) fn already_fails(&self, request: ObservedAccess<'_>) -> bool {
-        // A replica reports only the calls that it has admitted.
+        // A replica reports only the calls of a script that it has allowed, so those calls do not
+        // fail under the current layout.
         let is_admitted = matches!(request, ObservedAccess::ScriptCall(..));
         self.is_sharded && !is_admitted && self.refuses(&self.current, request)
     }
@@ -67,8 +68,8 @@ impl RoutingRules {
             || calls(request).any(|call| self.may_move_derived_keys(table, &call))
     }
 
-    /// Returns true if `table` moves keys that a pattern of SORT can name. A watch does not see
-    /// which of those keys the command reads.
+    /// Returns true if `table` moves keys that a BY or GET pattern of SORT can name. The observed
+    /// request does not show which of those keys the command reads.
     fn may_move_derived_keys(&self, table: &Namespaces, call: &Call<'_>) -> bool {
         let is_divided_further = |(db, start)| {
             let namespaces = table.under(db, start);
@@ -97,8 +98,9 @@ pub(super) fn scope_of_run(table: &Namespaces, run: &ScriptRun) -> FullScope {
     }
 }
 
-/// Returns true if a transaction takes a script without keys out of the scope in which the script
-/// would run alone. The script's calls are judged in that scope, so they prove nothing then.
+/// Returns true if a transaction makes a script without keys run in another scope than the script
+/// would have alone. The script's observed calls are checked against the scope that it has alone,
+/// so they do not prove that the transaction works.
 fn displaces_script(table: &Namespaces, request: ObservedAccess<'_>) -> bool {
     let ObservedAccess::Transaction(_, transaction) = request else { return false };
     let mut scripts = calls(request).filter(is_script_without_keys).peekable();
@@ -127,17 +129,17 @@ pub(super) fn calls(request: ObservedAccess<'_>) -> impl Iterator<Item = Call<'_
     single.into_iter().chain(queued.iter().map(OwnedCall::as_call))
 }
 
-/// How a request depends on some bytes of a database.
+/// How a request uses a key or a key prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AccessKind {
     Key,
-    /// The request can access any key that starts with the bytes.
+    /// The request can access any key that starts with the prefix.
     Pattern,
     /// A script without keys runs in the namespace of the empty prefix.
     NoKeys,
 }
 
-/// A usage, a database, and a key or prefix.
+/// The kind of access, a database, and a key or prefix.
 pub(super) type Access<'a> = (AccessKind, u8, &'a [u8]);
 
 /// Returns everything that determines the scope of `request`.

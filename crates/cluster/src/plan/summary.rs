@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::labels::{KeyPrefix, PrefixTable, covers};
 
-/// Beyond this number of rows, only databases and configured prefixes get a new row.
+/// The summary has one row per key prefix. Beyond this number of rows, only databases and
+/// configured prefixes get a new row.
 const ROWS_MAX: usize = 1024;
-/// A prefix with more children, such as `user:` in `user:NAME:`, counts the rest in its own row.
+/// The maximum number of rows under one prefix, such as the `user:NAME:` rows under `user:`. The
+/// traffic of further names is counted in the row of `user:`.
 const CHILDREN_MAX: usize = 64;
 pub(super) const CLIENTS_MAX: usize = 8;
 pub(super) const EXAMPLES_MAX: usize = 16;
@@ -68,7 +70,7 @@ impl fmt::Display for ExampleRequest {
     }
 }
 
-/// The traffic of one label.
+/// One row of a summary: the traffic of the keys that are counted under the prefix `label`.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct PrefixTraffic {
     pub(super) label: KeyPrefix,
@@ -94,7 +96,8 @@ pub struct Summary {
     pub(super) has_overflowed: bool,
     /// One example of each kind of request that would fail.
     pub(super) broken: BTreeMap<String, ExampleRequest>,
-    /// A client of each script, under the key that the script would have in `broken`.
+    /// A client that has run each script. The map key is the one that the script would have in
+    /// `broken`.
     pub(super) callers: BTreeMap<String, ClientInfo>,
     /// Two pipelined writes that would lose their order.
     pub(super) reordered: Option<ExampleRequest>,
@@ -123,7 +126,8 @@ impl Summary {
         self.rows.get_mut(at).expect("the row was found or inserted")
     }
 
-    /// Returns the row of `label`, or of a shorter label if there is no room.
+    /// Returns the row of the prefix `label`, or of a shorter prefix if a new row would exceed
+    /// `ROWS_MAX` or `CHILDREN_MAX`.
     pub(super) fn bounded_row(
         &mut self,
         labels: &PrefixTable,
@@ -191,7 +195,8 @@ impl Summary {
         self.cores = self.cores.into_iter().chain(other.cores).min();
     }
 
-    /// Returns the requests that would fail. A script gets its client from the client's node.
+    /// Returns the requests that would fail. The node that executes a script may not know the
+    /// client, which is then taken from `callers`.
     pub(super) fn broken_requests(&self) -> Vec<ExampleRequest> {
         let complete = |(kind, example): (&String, &ExampleRequest)| ExampleRequest {
             client: example.client.as_ref().or_else(|| self.callers.get(kind)).cloned(),

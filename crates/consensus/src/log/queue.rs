@@ -66,11 +66,12 @@ enum WriterState {
     Gone,
 }
 
-/// Determines the latency of the write in progress.
+/// The information from which the latency of the write in progress is computed.
 #[derive(Clone, Copy, Debug)]
 struct WriteTiming {
     began_at: Mono,
-    /// The caller may have slept past the end of the write, and that time must not count.
+    /// True if the end of the write does not wake the caller. The caller may then notice the end
+    /// late, and that delay must not count as latency.
     was_wake_up_suppressed: bool,
 }
 

@@ -103,8 +103,8 @@ impl ReplayedLogState {
             }
             let seen = lost.seen.get(id).copied().unwrap_or_default();
             if seen.term > group.state.hard.term {
-                // This node has appended an entry of that term, so it must not follow a leader of
-                // an earlier one.
+                // This node has appended an entry of the truncated records' term, so it must not
+                // follow a leader of an earlier term.
                 (group.state.hard.term, group.state.hard.vote) = (seen.term, NodeId(0));
             }
             let last = group.state.last;
@@ -132,7 +132,8 @@ impl ReplayedLogState {
             let last_term = group.term(last).unwrap_or_default();
             let hard = &mut group.state.hard;
             if last_term > hard.term {
-                // The node can't have voted in that term: the vote would have been durable first.
+                // The node can't have voted in the last entry's term, because such a vote would
+                // have become durable before the entry.
                 (hard.term, hard.vote) = (last_term, NodeId(0));
             }
             let commit = hard.commit;

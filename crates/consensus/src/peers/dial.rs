@@ -190,7 +190,8 @@ async fn shake(
         timeout(env, HANDSHAKE_TIME, talk).await.unwrap_or(Err(DialError::Slow))?
     } else {
         let proof_of_ours = answer(key, [&said, &heard], &proof)?;
-        // A node that has proven no key must not receive a join request.
+        // Do not complete a join request with an acceptor that has not proven that it knows a
+        // password or a data directory ID.
         if is_unexpected && hello.to.0 == 0 {
             return Err(unknown());
         }

@@ -87,7 +87,8 @@ fn admit_relay(admission: &dyn PeerAdmissionPolicy, hello: &Hello) -> Result<(),
 struct AcceptedConnection {
     hello: Hello,
     stream: Box<dyn Stream>,
-    /// The dialler has announced no key, as nodes of 0.6.0 do.
+    /// True if the connecting node's HELLO announced no authentication key (a password hash or a
+    /// data directory ID). Nodes of 0.6.0 never announce one.
     is_old: bool,
 }
 
@@ -142,7 +143,8 @@ async fn shake(
     Ok(Some(AcceptedConnection { hello, stream, is_old }))
 }
 
-/// Sends an empty WELCOME and then the reason, which every wire format can read.
+/// Rejects a HELLO by sending an empty WELCOME and then the reason. Peers of every wire format can
+/// read this reply.
 async fn refuse_hello(mut stream: Box<dyn Stream>, reason: &str) -> io::Result<()> {
     put_message(&mut stream, b"").await?;
     put_message(&mut stream, reason.as_bytes()).await

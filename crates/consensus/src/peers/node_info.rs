@@ -9,7 +9,8 @@ use crate::{Index, NodeId, Term};
 /// messages up to this format need no check of the cluster's format.
 const PEER_FORMAT_MIN: u64 = 6;
 
-/// The logs of both nodes show this text.
+/// The error for a peer whose release is too old. It appears in the logs of both nodes, so it does
+/// not say which node is outdated.
 const OUTDATED_PEER: &str = "one of the two nodes runs a release before 0.6.0: either upgrade all \
     nodes to 0.6.0 first, or stop all nodes and then start them with the new binary";
 
@@ -61,7 +62,8 @@ impl NodeInfo {
     pub(super) fn mismatch(&self, other: &Self) -> Option<String> {
         // A node that is configured with older formats accepts peers with the same formats.
         let is_outdated = other.formats.highest < PEER_FORMAT_MIN.min(self.formats.highest);
-        // A member of another cluster must still learn of a take-over, whichever release it runs.
+        // Do not reject an outdated member of another cluster, because it must still be able to
+        // learn that its cluster has been replaced.
         let is_foreign =
             self.cluster.0 != 0 && other.cluster.0 != 0 && self.cluster != other.cluster;
         if is_outdated && !is_foreign {

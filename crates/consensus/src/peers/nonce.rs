@@ -32,7 +32,8 @@ const PAD_LABEL: &[u8] = b"quorate mask 1";
 
 const SHOWN: [(u8, CredentialKind); 2] =
     [(1, CredentialKind::Key), (2, CredentialKind::Certificate)];
-/// The tag of an announced key, in the position of [`SHOWN`].
+/// The tag with which a HELLO announces an authentication key. It takes the byte that otherwise
+/// holds a tag from [`SHOWN`].
 const KEY: u8 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,17 +65,19 @@ impl Nonce {
         shown.map_or(self, |(tag, _)| self.signed(*tag, secret, answered))
     }
 
-    /// Announces that the sender of this HELLO will prove `key`.
+    /// Adds a MAC to this HELLO nonce, which announces that the sender will authenticate with
+    /// `key`.
     pub(super) fn announcing(self, key: &Secret) -> Self {
         self.signed(KEY, key, b"")
     }
 
-    /// Returns true if the sender has announced `key`.
+    /// Returns true if the nonce's MAC shows that the sender will authenticate with `key`.
     pub(super) fn announces(&self, key: &Secret) -> bool {
         self.signed_tag(key, b"") == Some(KEY)
     }
 
-    /// Returns 32 bytes that only a node with `key` can compute, for use in this nonce's message.
+    /// Returns 32 bytes that only a node with `key` can compute. They mask the data directory IDs
+    /// in the message that contains this nonce.
     pub(super) fn pad(&self, key: &Secret) -> Vec<u8> {
         key.prove(PAD_LABEL, &[&self.0])
     }

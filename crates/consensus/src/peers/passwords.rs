@@ -1,9 +1,11 @@
-//! Keeps strangers out of a cluster that has a password for clients, but no cluster secret.
+//! Keeps unauthorized nodes (*strangers*) out of a cluster that has a password for clients, but no
+//! cluster secret.
 //!
-//! The hash of the password then takes the role of the secret. Members can have different
-//! passwords during a rotation, so they may instead prove the random ID of a data directory, which
-//! only members know. Whichever key the two nodes prove also masks the IDs in their handshake, so a
-//! program that listens on the address of a stopped member learns none.
+//! The hash of the password then takes the role of the secret. Members can have different passwords
+//! during a rotation, so they may instead prove that they know the random ID of a data directory,
+//! which only members know. The hash or ID with which two nodes authenticate is their *key*. The
+//! key also masks the data directory IDs in their handshake, so a program that listens on the
+//! address of a stopped member learns no ID.
 //!
 //! Nodes of 0.6.0 and nodes without a password prove nothing, and send the IDs unmasked. A node
 //! with a password does that too, but only while a member of 0.6.0 is connected to it.
@@ -24,7 +26,8 @@ pub(super) const UNKNOWN_ACCEPTOR: &str = "the peer does not know this node's pa
 /// The reason with which a node refuses a stranger before it knows its own passwords.
 pub(super) const LOADING: &str = "the peer is still loading its data";
 
-/// Each password costs the dialler one connection. A rotation needs two passwords.
+/// The maximum number of passwords that a connecting node tries, because each attempt needs a new
+/// connection. A rotation needs two passwords.
 const TRIED_PASSWORDS_MAX: usize = 8;
 
 /// The hashes of the passwords that admit a node to the cluster. Clones share their content,
@@ -36,7 +39,7 @@ pub struct Passwords(Arc<Mutex<State>>);
 struct State {
     digests: Option<Vec<String>>,
     is_loading: bool,
-    /// Alive while a member of 0.6.0 is connected.
+    /// Has a strong reference while a member that runs 0.6.0 is connected.
     old_links: Weak<()>,
 }
 
@@ -54,8 +57,8 @@ impl Passwords {
         Self(Arc::new(Mutex::new(State { digests, is_loading: true, old_links: Weak::new() })))
     }
 
-    /// Replaces the hashes, which this node tries in order with other nodes. `None` admits every
-    /// node, and an empty list admits only the existing members.
+    /// Replaces the password hashes, which this node tries in order when it connects to other
+    /// nodes. `None` admits every node, and an empty list admits only the existing members.
     pub fn set(&self, digests: Option<Vec<String>>) {
         let mut state = self.state();
         (state.digests, state.is_loading) = (digests, false);
@@ -88,7 +91,7 @@ impl Passwords {
     }
 }
 
-/// What two nodes prove to each other in one handshake.
+/// The shared value with which two nodes authenticate each other in one handshake.
 pub(super) enum Credential {
     /// The cluster secret, which may be empty.
     Secret,
@@ -104,9 +107,11 @@ impl Credential {
             return vec![Self::Secret];
         };
         let own = if hello.info.node.0 == 0 { 0 } else { hello.info.instance };
-        // A new member does not know the other members yet, but it knows its own ID.
+        // A new member does not know the other members' data directory IDs yet, so it uses the ID
+        // of its own data directory.
         let id = id_keys([hello.to_instance, own]).take(1);
-        // A node that accepts a secret has peers that already use the secret instead of any key.
+        // Also try the cluster secret while a member of 0.6.0 is connected, or while this node
+        // accepts a second secret. Some peers may already use that secret instead of a password.
         let needs_secret = passwords.state().old_links.strong_count() > 0
             || secret.accepted().any(|other| !other.is_empty());
         let mut keys = keys.into_iter().take(TRIED_PASSWORDS_MAX);
@@ -114,14 +119,15 @@ impl Credential {
         keys.chain(needs_secret.then_some(Self::Secret)).collect()
     }
 
-    /// Returns the credential that the sender of `hello` must prove, or `None` for a stranger.
+    /// Returns the credential with which the sender of `hello` must authenticate, or `None` if the
+    /// sender must be rejected.
     pub(super) fn for_acceptor(
         secret: &Secret,
         admission: &dyn PeerAdmissionPolicy,
         (hello, nonce): (&Hello, &Nonce),
     ) -> Option<Self> {
         let Some(passwords) = secret.passwords() else { return Some(Self::Secret) };
-        // A recovered node has a new member ID, so any member's data directory counts.
+        // A recovered node has a new member ID, so accept the data directory ID of any member.
         let (own, members) = (admission.info().instance, admission.instances());
         let keys = passwords.keys();
         let names_id = (own != 0 && own == hello.to_instance)
@@ -131,7 +137,7 @@ impl Credential {
         keys.find(|key| nonce.announces(key)).map(Self::Key).or(unproven)
     }
 
-    /// Returns the key of the proofs.
+    /// Returns the key with which the handshake's authentication proofs are computed.
     pub(super) fn key<'a>(&'a self, secret: &'a Secret) -> &'a Secret {
         match self {
             Self::Secret => secret,
@@ -153,8 +159,8 @@ fn id_keys(ids: impl IntoIterator<Item = u64>) -> impl Iterator<Item = Secret> {
     ids.into_iter().filter(|id| *id != 0).map(|id| Secret::new(id.to_string().as_bytes()))
 }
 
-/// Returns true if a node with a password may use a connection that the node `info` has accepted.
-/// A stranger can relay the handshake to another member than the one that `hello` names.
+/// Returns true if a connecting node with a password may trust the acceptor that `info` describes.
+/// An attacker can relay the handshake to another member than the one that `hello` names.
 pub(super) fn is_expected(hello: &Hello, info: &NodeInfo, credential: &Credential) -> bool {
     let is_in_cluster = info.cluster.0 != 0 && info.cluster == hello.info.cluster;
     if hello.to.0 == 0 {

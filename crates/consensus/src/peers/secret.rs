@@ -42,7 +42,7 @@ impl Secret {
         Self { other: Self::new(other).bytes, ..self }
     }
 
-    /// Makes a new node prove one of `passwords` if this secret is empty.
+    /// If this secret is empty, requires a joining node to prove that it knows one of `passwords`.
     #[doc(hidden)]
     #[must_use]
     pub fn or_passwords(self, passwords: Passwords) -> Self {

@@ -58,7 +58,7 @@ fn encrypting(connection: u8) -> Secret {
     Secret::new(WORDS).encrypted_by(Arc::new(StubCipher { connection, is_required: false }))
 }
 
-/// The data directory of the only other member that [`AdmitAllPeers`] knows.
+/// The data directory ID of the only other member that [`AdmitAllPeers`] knows.
 const MEMBER_INSTANCE: u64 = 8;
 
 struct AdmitAllPeers;

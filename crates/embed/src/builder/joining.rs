@@ -19,8 +19,8 @@ pub(super) struct JoinOptions {
 }
 
 impl JoinOptions {
-    /// Validates the calls, and adds their addresses to the seeds of `node`. `by_name` is true on
-    /// an in-process network.
+    /// Checks that at most one join mode was selected, and adds the addresses from
+    /// `bootstrap_expect` to the seeds of `node`. `by_name` is true on an in-process network.
     pub(super) fn apply(&self, node: &mut Config, by_name: bool) -> Result<(), OpenError> {
         let calls = [self.bootstraps, self.joins, self.expected.is_some()];
         if calls.into_iter().filter(|is_called| *is_called).count() > 1 {

@@ -11,7 +11,8 @@ use crate::settings::live;
 
 const CONFIG_SET: &str = "CONFIG SET";
 
-/// Refuses a request for a setting that no request to one node can change.
+/// Rejects a request to change the setting `name`, unless that setting can be changed on a single
+/// running node.
 pub(super) fn check_change(name: &str, change: Option<Change>) -> Result<(), String> {
     Err(match change {
         Some(Change::Node) => return Ok(()),

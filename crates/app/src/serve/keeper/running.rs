@@ -30,7 +30,8 @@ pub(crate) struct RunningNode {
     backups: SchedulerHandle,
     /// The values of CONFIG at the start.
     defaults: BTreeMap<String, String>,
-    /// The values that CONFIG has, unless a client has sent CONFIG SET.
+    /// The values of the CONFIG settings at startup, or as last set through this struct. A current
+    /// value that differs comes from a client's CONFIG SET.
     pub(super) applied: BTreeMap<String, String>,
 }
 

@@ -63,7 +63,8 @@ impl SettingsTask {
         let cluster_wide = &self.sources.cluster_wide;
         self.running.node.publish_settings(PublishedSettings {
             updates: cluster_wide.published(),
-            // The data may have outgrown the limit of a member that refuses the update.
+            // The version is 0 if this node has refused the last `max-memory` update, because the
+            // data may have outgrown the limit that the node still has.
             limit_version: cluster_wide.applied_version(MAX_MEMORY),
             memory_capacity_bytes: self.running.memory_capacity_bytes,
         });
@@ -93,7 +94,8 @@ impl SettingsTask {
 
     async fn adopt(&mut self, name: &str, update: Update) {
         let known = self.sources.cluster_wide.get(name);
-        // The node was admitted with this value, so a reset from before it joined must not undo it.
+        // The node was admitted to the cluster with its current value, so a cluster-wide reset from
+        // before it joined must not undo that value.
         if update.value.is_none() && known.is_some_and(|it| it.version == BEFORE_JOINING) {
             self.sources.cluster_wide.record(name, update, None);
             return;
@@ -102,8 +104,9 @@ impl SettingsTask {
             name: name.to_owned(),
             value: update.value.clone(),
             is_check: false,
-            // Other members have accepted a value. A reset restores this node's own limit, which
-            // nobody has compared with the size of the data.
+            // Force an explicit value, because other members have accepted it. A reset is not
+            // forced: it restores this node's own memory limit, which nobody has compared with the
+            // size of the data.
             is_forced: update.value.is_some(),
             version: Some(update.version),
         };

@@ -27,7 +27,8 @@ pub(crate) const GROUPS: [&[&str]; 6] = [
     &["tls-name"],
     &["tls-cert", "tls-key"],
 ];
-/// The last words of the commands that destroy nothing. All other commands name their cluster.
+/// The last word of each command that destroys nothing. All other commands print the cluster's
+/// addresses when those come from the saved connection.
 const HARMLESS: [&str; 16] = [
     "get", "keys", "watch", "lock", "locks", "leases", "status", "doctor", "slowlog", "clients",
     "export", "list", "show", "plan", "create", "log",

@@ -62,7 +62,8 @@ fn translate(list: &str, layers: &Layers) -> Result<Layer, String> {
     if layer.get("tls").is_some() && flag("tls").is_some_and(|it| truth(it.text) == Ok(false)) {
         return Err("the URL requires TLS, but --tls disables TLS; remove that flag".to_owned());
     }
-    // The `--db` of an import selects databases of the source.
+    // The `--db` of an import selects databases of the source, so the database in a URL must not
+    // set that flag.
     let has_database = layers.table.flag("db").is_some_and(|it| !it.on_command_line_only);
     databases.dedup();
     match databases[..] {

@@ -146,7 +146,8 @@ fn fixture_model() -> LogModel {
     oracle.now()
 }
 
-/// The fixture's files. The zeros behind their content, up to the given size, are not stored.
+/// The name, size and content of each file of the fixture. The stored content omits the trailing
+/// zeros up to that size.
 const FIXTURE: [(&str, usize, &[u8]); 4] = [
     ("manifest", 65536, include_bytes!("data/v1/manifest")),
     ("0000000000000001.log", 4096, include_bytes!("data/v1/0000000000000001.log")),

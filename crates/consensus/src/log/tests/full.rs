@@ -191,7 +191,8 @@ fn votes_can_be_written_on_a_full_copy_on_write_disk() {
     assert!(log.has_space(40), "nobody can know yet");
     write(&mut log, entries(2, 3, 1));
     assert!(!log.has_space(0) && log.stats().disk_full, "the rest is for votes");
-    // Some of the allocated space is shared, and there is no free space to write it again.
+    // Some preallocated blocks are shared (copy-on-write), and the disk has no free space for
+    // rewriting them.
     fixture.disk.set_capacity(fixture.disk.used() + 4096);
     for term in 2..5 {
         write(&mut log, hard(term, 3, 2));

@@ -61,7 +61,8 @@ pub(super) type LogModel = BTreeMap<GroupId, GroupModel>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Oracle {
     steps: Vec<LogBatch>,
-    /// The number of steps up to each ticket of the current run.
+    /// For each batch submitted since the log was opened, the total number of steps up to the end
+    /// of that batch.
     ends: Vec<usize>,
     acknowledged: usize,
 }

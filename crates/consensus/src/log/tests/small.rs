@@ -7,7 +7,7 @@ use super::world::{Fixture, GROUP, drain, entries, entry, write};
 use crate::id::{Index, Term};
 use crate::log::{Log, LogBatch};
 
-/// Returns a fixture whose segments have up to 64 KiB, or 4 KiB if they are small.
+/// Returns a fixture whose segments have up to 64 KiB. A tight size limit shrinks them to 4 KiB.
 fn fixture() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.config.segment_bytes = 64 * 1024;

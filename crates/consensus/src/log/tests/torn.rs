@@ -147,8 +147,8 @@ fn a_torn_write_with_missing_pages_is_truncated_and_not_reported_as_damage() {
     }
 }
 
-/// Everything below the durable mark of the next write was durable. So a missing sector there is
-/// damage, not a torn write.
+/// Each write records the position up to which the log was durable. So a missing sector before that
+/// position is damage, not a torn write.
 #[test]
 fn a_sector_that_is_missing_below_the_durable_mark_is_damage() {
     let torn = TornWriteFixture::new(&[1_500, 1_500], &[40]);
