@@ -141,7 +141,8 @@ async fn serve(
     };
     let Some((Some(Some(client)), _place)) = opened else { return };
     if client.protocol == Protocol::Peer {
-        // Box this future too. It is three times as large as that of a Redis connection.
+        // Box the future of a member's connection too. It is three times as large as the future of
+        // a Redis connection.
         let peer = Box::pin(serve_peer(&env, &protocol_servers.member, client.stream));
         if let Some(stream) = peer.await {
             let serving = timeout(&env, GOODBYE_TIME, protocol_servers.http.serve_relayed(stream));

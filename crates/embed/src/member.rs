@@ -34,7 +34,7 @@ use tokio::sync::watch;
 
 use crate::listen::ProtocolServers;
 
-/// How often a hold checks whether the node has loaded its data.
+/// How often a waiting task checks whether the node has loaded its data.
 pub(crate) const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// The `Api` that the protocol servers use. It forwards requests to the node or the shard router,
@@ -200,8 +200,9 @@ impl NodeApiProxy {
         drop(self.0.is_there.subscribe().wait_for(|is_there| *is_there).await);
     }
 
-    /// Begins the hold of [`crate::Server::hold_clients`]. Returns the task that runs `setup` and
-    /// ends the hold.
+    /// Makes clients see a loading node, for [`crate::Server::hold_clients`]. Returns the task that
+    /// runs `setup`, and admits clients when `setup` completes or `limit` has passed since the data
+    /// was loaded.
     pub(crate) fn hold_during(
         &self,
         limit: Duration,
@@ -228,7 +229,7 @@ impl NodeApiProxy {
         *self.0.is_held.borrow()
     }
 
-    /// Waits until the node has loaded its data, and clients are not held.
+    /// Waits until the node has loaded its data, and `Server::hold_clients` does not delay clients.
     pub(crate) async fn admits_clients(&self) {
         self.started().await;
         // The sender lives as long as `self`, so this can't fail.

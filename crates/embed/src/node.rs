@@ -93,7 +93,7 @@ impl Node {
         let joins = config.node.entrance.clone();
         let patience = config.node.patience;
         let main = move || async move {
-            // Opening the directory reports any error.
+            // Ignore errors here, because the node reports them when it opens the directory.
             let is_new = matches!(inspect::owner(&plan.env, &plan.config.node.data_dir), Ok(None));
             let (env, server) = match begin(plan).await {
                 Ok(begun) => begun,

@@ -161,7 +161,8 @@ const PIPES_MAX: usize = quorate_api::limits::CONNECTIONS_MAX;
 /// The kind of program that runs a server.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum HostKind {
-    /// An application, whose errors advise the library's methods instead of the binary's commands.
+    /// An application that embeds the node. Error messages recommend the library's methods instead
+    /// of the binary's commands.
     Application,
     Binary,
     /// The simulator, which has no HTTP clients and is faster without the HTTP background tasks.
@@ -170,7 +171,8 @@ enum HostKind {
 
 /// Fills in the parts of the node's configuration that the server provides: the advertised
 /// addresses, TLS between members, the pool of client buffers, and the per-user load statistics.
-/// Returns the passwords that admit new nodes, which must follow the users from then on.
+/// Returns the passwords that admit new nodes. The caller must update these passwords whenever the
+/// ACL users change.
 fn complete_config(
     env: &Env,
     node: &mut Config,
@@ -249,7 +251,8 @@ impl Server {
         Ok(server(Node::start_async(env, node).await.map_err(translate_start_error)?))
     }
 
-    /// Starts a server like [`Server::start_audited`], but its errors advise the binary's commands.
+    /// Starts a server like [`Server::start_audited`], but its error messages recommend the
+    /// binary's commands instead of the library's methods.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Server::start`].
@@ -504,8 +507,9 @@ fn start_record(config: &Config) -> Record {
 }
 
 /// Sets the configured password on the node, and publishes the node's ACL users now and after every
-/// change: on the channel `shown` for the protocol servers, and in `for_nodes` for the handshakes.
-/// The handshakes follow only once the node has loaded its users, which the returned task awaits.
+/// change: on the channel `shown` for the protocol servers, and in `for_nodes` as the passwords for
+/// handshakes between nodes. `for_nodes` is first updated once the node has loaded its users. If
+/// the node is still loading, the returned task waits for that.
 fn show_users(
     env: &Env,
     node: &Node,

@@ -260,8 +260,9 @@ impl Store {
             _ => self.ask(|answer| StoreRequest::Execute(submission, timeout, answer)).await,
         }??;
         match reply {
-            // The error of a script can be the user's own text, which must not be translated. The
-            // node's advice for a script is about memory, quotas and disk space.
+            // `Error::rejected` rewrites advice that names the binary's commands. Skip that for a
+            // script's error, which can be the user's own text. Only the node's `OOM` errors, about
+            // memory, quotas and disk space, carry advice for a script.
             Reply::Error(error) if is_script && error.code != ErrorCode::Oom => {
                 Err(Error::Rejected(error))
             }

@@ -217,7 +217,8 @@ impl Store {
             );
             return Err(Error::invalid(text));
         }
-        // In an older format, the cluster would abort the transaction as if the lock were lost.
+        // With an older cluster format, the cluster would abort a transaction that has a lock
+        // condition, as if the lock were lost.
         if watches.iter().any(|watch| watch.db == Watch::OF_LOCK)
             && !self.has_format(Watch::LOCK_FORMAT).await?
         {

@@ -1,16 +1,16 @@
 //! Keeps the number of voters that [`Builder::bootstrap_expect`](crate::Builder::bootstrap_expect)
 //! specifies.
 //!
-//! All instances of an application run the same code, and their number changes. If each instance
-//! became a voter, the instances that have ended would soon be a majority.
+//! All instances of an application run the same code, and instances come and go. If each instance
+//! became a voter, terminated instances would soon be the majority of the voters.
 
 use quorate_api::{Consistency, MemberPolicy, Status};
 
 use crate::error::Error;
 use crate::store::Store;
 
-/// Gives the cluster a member policy unless it has one. Called once, when a new node has entered a
-/// cluster that `count` nodes have bootstrapped.
+/// Sets a member policy for `count` voters, unless the cluster has a policy. Called once, when a
+/// new node has joined a cluster that `count` nodes have bootstrapped.
 pub(crate) async fn keep(store: &Store, count: usize) -> Result<(), Error> {
     let policy = MemberPolicy { voters: count, ..MemberPolicy::default() };
     if policy.check().is_err() {
@@ -21,7 +21,8 @@ pub(crate) async fn keep(store: &Store, count: usize) -> Result<(), Error> {
     store.consistency(Consistency::Linearizable).command(["EXISTS", ""]).await?;
     let mut status = store.status().await?;
     if status.policy.is_none() {
-        // An operator may have added voters to a cluster of an earlier release.
+        // An operator may have added voters to a cluster that an earlier release created without a
+        // policy, so the policy may need more than `count` voters.
         let others = status.members.iter().filter(|it| it.voter && it.node != status.node).count();
         let voters = count.max(others.saturating_sub(1) | 1);
         store.set_member_policy(Some(MemberPolicy { voters, ..policy })).await?;

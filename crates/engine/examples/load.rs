@@ -13,8 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_engine::{Engine, EngineError, MemoryEngine, Reader as _, View};
 
-/// How many steps a node does in one turn of its loop. With more at a time, the system's allocator
-/// falls behind and then pauses for milliseconds to catch up.
+/// The budget of one `Engine::maintain` call, which is what a node uses per event loop iteration.
+/// With a larger budget, the system's allocator falls behind and then pauses for milliseconds to
+/// catch up.
 const MAINTAIN_BUDGET: usize = 64;
 
 fn main() -> Result<(), EngineError> {
@@ -179,7 +180,8 @@ fn write_key(key: &mut [u8; KEY_BYTES], n: u64) {
     }
 }
 
-/// Scatters numbers (splitmix64), so that no order of visits helps the caches.
+/// Hashes `n` (splitmix64), so that the order in which keys are accessed does not favour the CPU
+/// caches.
 fn mix(n: u64) -> u64 {
     let mut z = n.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -187,7 +189,7 @@ fn mix(n: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The longest calls of each kind.
+/// The longest call durations for each kind of engine call.
 #[derive(Default)]
 struct MaxLatencies(Vec<(&'static str, Vec<Duration>)>);
 

@@ -9,7 +9,7 @@ use crate::work::{FetchJob, FetchResult, Prefetch, Work};
 /// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RangeGrouping {
-    /// The first byte, which is below 255.
+    /// The first byte of every key in these ranges. It must be below 255.
     pub space: u8,
 }
 
@@ -24,7 +24,7 @@ impl RangeGrouping {
         rest.first_chunk().copied().map(u64::from_be_bytes)
     }
 
-    /// The first key of range `number`, and the first one after it.
+    /// Returns the first key of range `number`, and the first key after that range.
     pub(crate) fn range(self, number: u64) -> (Vec<u8>, Vec<u8>) {
         let from = [&[self.space][..], &number.to_be_bytes()].concat();
         let mut to = from.clone();
@@ -106,8 +106,8 @@ pub trait Background {
     /// failed on a full disk.
     fn checkpoint(&mut self) {}
 
-    /// Tells the engine whether the disk is nearly full. While it is, deleted data free their space
-    /// as soon as the deletion is durable, whatever that costs.
+    /// Tells the engine whether the disk is nearly full. While it is, the engine reclaims the space
+    /// of deleted data as soon as the deletion is durable, however much rewriting that takes.
     fn save_space(&mut self, is_short: bool) {
         let _ = is_short;
     }
@@ -118,8 +118,8 @@ pub trait Background {
         let _ = parts;
     }
 
-    /// Call this about once a second with the free bytes on the disk. Deleted and overwritten data
-    /// then free their space even when there are hardly any writes.
+    /// Lets the engine reclaim the space of deleted and overwritten data even when there are hardly
+    /// any writes. Call this about once a second with the free bytes on the disk.
     fn tidy(&mut self, free_bytes: u64) {
         let _ = free_bytes;
     }

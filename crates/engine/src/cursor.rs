@@ -43,8 +43,8 @@ impl<'a> Cursor<'a> {
         self.ended = self.ahead.len() < self.take;
         self.take = (self.take * 4).min(TAKE_MAX);
         if let Some((last, _)) = self.ahead.back() {
-            // A backward visit must end at the empty key: as an upper bound it means "no bound", so
-            // the visit would start over.
+            // A backward scan must end when it reaches the empty key. That key would become the
+            // upper bound, where it means "no bound", so the scan would start over.
             self.ended |= self.way == Direction::Back && last.is_empty();
             self.way.pass(last, &mut self.from, &mut self.to);
         }

@@ -179,7 +179,7 @@ impl DiskEngine {
             wanted: DueWork { compaction: true, ..DueWork::default() },
             space: DiskSpace::default(),
             clock: TickState::default(),
-            // Each engine starts at a number that no other engine reaches.
+            // Each engine starts at an epoch that no other engine in the process reaches.
             epoch: ENGINES.fetch_add(1, Ordering::Relaxed) << 40,
             flushes: 0,
             figures,
@@ -211,7 +211,7 @@ impl DiskEngine {
     fn replace_base(&mut self, base: DiskTree) {
         self.base.home().retire();
         self.base = Arc::new(base);
-        // Results of work for the old base no longer matter.
+        // Discard the results of background jobs that still work on the old tree.
         (self.busy, self.outcomes) = (RunningWork::default(), mpsc::channel());
         self.resident.ranges.end_load(Vec::new());
         (self.wanted, self.space) = (DueWork::default(), DiskSpace::default());
@@ -636,8 +636,8 @@ impl Background for DiskEngine {
 
     fn admit(&mut self, mut fetched: FetchResult) {
         self.resident.learn_from(&mut fetched);
-        // The cache must not take stale records. Writes since the read can be found in the overlay,
-        // but only if no flush has ended meanwhile.
+        // The cache must not admit stale records. A key that was written since the read is detected
+        // in the in-memory overlay, but only if no flush has ended meanwhile.
         if fetched.epoch != self.epoch {
             return;
         }

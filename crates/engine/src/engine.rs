@@ -123,7 +123,7 @@ impl FoundValue<'_> {
         if let Self::Patched(patched) = self { patched.front() } else { self }
     }
 
-    /// The bytes in `range`, as far as the value reaches.
+    /// Returns the bytes in `range`, which is clamped to the value's length.
     #[inline]
     #[must_use]
     pub fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
@@ -327,7 +327,8 @@ pub trait View: Reader + Send {
     /// The index of the last entry whose batch is in the view.
     fn applied(&self) -> u64;
 
-    /// Starts remembering the scanned ranges too, for [`Background::hold`].
+    /// Makes the view also save the ranges that it scans on the disk, so that they can be passed to
+    /// [`Background::hold`].
     fn remember_ranges(&mut self) {}
     /// Returns the records that [`Reader::get`] had to read from the device so far, for
     /// [`Background::admit`].
@@ -364,7 +365,7 @@ pub struct EngineStats {
     pub reclaimable: u64,
     /// Bytes of the engine's files.
     pub disk_bytes: u64,
-    /// The part of `disk_bytes` that is in long values.
+    /// The part of `disk_bytes` that is in the separate files for long values.
     pub long_value_bytes: u64,
     /// True if the disk is full. Applied changes then stay in memory, and in the log, until there
     /// is space.

@@ -26,7 +26,7 @@ const GAPS_MAX: usize = 128;
 /// The size limit for the keys that are tracked while views are open. Beyond it, the gaps that
 /// those views report are ignored.
 const NOTED_BYTES_MAX: usize = 1024 * 1024;
-/// The length in front of each noted key.
+/// The size of the length prefix of each key in `RecentPuts`.
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// A key range from `from` to `to` (excluded) that contains no record.
@@ -43,7 +43,8 @@ pub(crate) struct EmptyRange {
 pub(crate) struct FoundGaps {
     /// The gaps, in key order.
     gaps: Vec<EmptyRange>,
-    /// The end of the noted keys when the view was taken. Keys after it may fall into these gaps.
+    /// The end offset of the engine's list of recently put keys when the view was taken. Keys that
+    /// were added to the list later may fall into these gaps.
     since: u64,
     noting: Arc<AtomicU64>,
 }
@@ -62,7 +63,7 @@ pub(crate) struct GapCache {
 /// The keys that were put while views that may still report gaps are alive.
 #[derive(Debug, Default)]
 struct RecentPuts {
-    /// How many bytes were noted before those in `keys`.
+    /// The offset of `keys` in the list of all keys ever tracked: the number of bytes discarded.
     start: u64,
     keys: Vec<u8>,
 }
@@ -86,7 +87,8 @@ impl RecentPuts {
         self.keys.extend_from_slice(key);
     }
 
-    /// The keys noted since `since`; `None` when some of them were forgotten.
+    /// Returns the keys that were put since the offset `since`, or `None` if some of them were
+    /// discarded.
     fn since(&self, since: u64) -> Option<impl Iterator<Item = &[u8]>> {
         let at = usize::try_from(since.checked_sub(self.start)?).ok()?;
         let mut rest = self.keys.get(at..)?;
@@ -128,7 +130,7 @@ impl GapCache {
         }
     }
 
-    /// A batch has ended: forgets noted keys that no view needs any more.
+    /// Discards the recently put keys after a batch, unless a view may still report gaps.
     pub(crate) fn end_batch(&mut self) {
         if !self.noted.keys.is_empty() && Arc::strong_count(&self.passed) == 1 {
             self.noted.forget();
@@ -142,7 +144,7 @@ impl GapCache {
         }
     }
 
-    /// Adds the gaps that a view has found, as far as they are still empty.
+    /// Adds the gaps that a view has found, except those into which a key has been put since.
     pub(crate) fn admit(&mut self, found: FoundGaps) {
         let FoundGaps { gaps, since, noting } = found;
         // The view belongs to an engine that this one has replaced.
@@ -178,7 +180,7 @@ pub(crate) fn add(known: &mut Vec<EmptyRange>, new: EmptyRange) {
     forget_least(known);
 }
 
-/// Keeps at most [`GAPS_MAX`] gaps: those that save the most.
+/// Keeps at most [`GAPS_MAX`] gaps: those with the most tombstones.
 fn forget_least(known: &mut Vec<EmptyRange>) {
     while known.len() > GAPS_MAX {
         let least = known.iter().enumerate().min_by_key(|(_, gap)| gap.passed);
@@ -203,7 +205,7 @@ fn cut(known: &mut Vec<EmptyRange>, at: usize, key: &[u8]) {
     forget_least(known);
 }
 
-/// The gaps of one state, for visits of it.
+/// The known gaps at one point in time, which scans of that state skip.
 #[derive(Clone, Debug)]
 pub(crate) struct GapView {
     gaps: Arc<Vec<EmptyRange>>,
@@ -212,8 +214,8 @@ pub(crate) struct GapView {
 }
 
 impl GapView {
-    /// Calls `part` for each stretch from `from` to `to` (empty: to the end) that is not a known
-    /// gap, and returns the gaps that it found.
+    /// Calls `part` for each subrange from `from` to `to` (empty: to the end) that is not a known
+    /// gap. Returns the new gaps that these calls have found.
     pub(crate) fn visit_around(
         &self,
         way: Direction,
@@ -259,8 +261,8 @@ impl GapView {
 pub(crate) struct GapFinder {
     way: Direction,
     /// The start of the current gap: just after the last record in a forward scan, or at the last
-    /// record in a backward scan. A backward scan without an upper bound starts with it empty,
-    /// because a gap needs an end.
+    /// record in a backward scan. In a backward scan without an upper bound, `edge` is empty at
+    /// first, and no gap is recorded before the first record, because a gap needs an end.
     edge: Vec<u8>,
     /// The number of tombstones skipped since the last record.
     passed: u64,

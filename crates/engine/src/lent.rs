@@ -25,9 +25,9 @@ impl EngineOwner {
     }
 }
 
-/// An engine that a trial reads as if it were a view. Dropping it returns the engine to its
-/// `EngineOwner`. Never waits for a device: records that only the device has return
-/// [`EngineError::Deferred`].
+/// An engine that a trial execution (dry run) reads as if it were a view. Dropping it returns the
+/// engine to its `EngineOwner`. Reads never block: reading a record that is only on the disk
+/// returns [`EngineError::Deferred`].
 pub struct BorrowedEngine {
     /// `None` only while being dropped.
     engine: Option<Box<dyn Engine>>,

@@ -112,7 +112,7 @@ impl MemoryEngine {
         }
     }
 
-    /// Notes that `key` is deleted in the state below this one.
+    /// Writes a tombstone for `key`, which hides the key in the state that this engine overlays.
     pub(crate) fn put_tombstone(&mut self, key: &[u8]) {
         self.change(key).put(key, NewValue::Copied(&tombstone::GONE));
     }

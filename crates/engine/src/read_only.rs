@@ -45,7 +45,7 @@ impl Background for PausedBackground {
 }
 
 impl<S: ReadOnlyBackend> ReadOnlyCopy<S> {
-    /// `state` is the present state of `engine`.
+    /// Creates a read-only copy of `engine`. `state` must hold the engine's current records.
     pub(crate) fn new(state: S, engine: &dyn Engine) -> Self {
         Self {
             state,

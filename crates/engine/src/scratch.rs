@@ -67,7 +67,8 @@ impl std::fmt::Debug for ScratchEngine {
 }
 
 impl ScratchEngine {
-    /// A trial over `view`. When it is dropped, `fetched` holds what was read from the device.
+    /// Creates an engine for a trial execution over `view`. Dropping the engine stores the records
+    /// that it read from the disk in `fetched`.
     #[must_use]
     pub fn new(mut view: Box<dyn View>, fetched: &Arc<Mutex<FetchResult>>) -> Self {
         view.remember_ranges();
@@ -101,8 +102,8 @@ impl ScratchEngine {
         }
     }
 
-    /// Returns the layer of writes for a put of `key`, after dropping the key's patches and taking
-    /// it out of its gap.
+    /// Returns the layer of writes for a put of `key`, after dropping the key's patches and
+    /// splitting any known gap (a range without records) that contains the key.
     fn layer_for(&mut self, key: &[u8]) -> &mut MemoryEngine {
         self.patched.remove(key);
         self.gaps.get_mut().put(key);
@@ -159,7 +160,7 @@ impl ScratchEngine {
         Ok(())
     }
 
-    /// Visits the writes together with the view, in the direction of `trail`.
+    /// Scans the trial's writes merged with the view's records, in the direction of `trail`.
     fn visit_both(
         &self,
         range: (&[u8], &[u8]),

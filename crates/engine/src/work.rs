@@ -142,7 +142,8 @@ pub struct FetchResult {
 }
 
 impl FetchResult {
-    /// Records that were read in `epoch`. Only the engine knows what that number means.
+    /// Creates a result with the `records` that were read in `epoch`. The engine uses the epoch to
+    /// detect stale records, and callers need not interpret it.
     #[must_use]
     pub fn new(epoch: u64, records: Vec<FetchedRecord>) -> Self {
         Self { epoch, records, ..Self::default() }

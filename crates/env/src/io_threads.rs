@@ -11,8 +11,8 @@
 //! threads, as in the simulator, both sides run as tasks on one thread.
 //!
 //! Connections on different threads can reach the event loop in a different order than they reached
-//! the host. The threads also wait for input, because each read would otherwise wake the event loop
-//! first.
+//! the host. The I/O threads, not the event loop, wait for sockets to become readable, because each
+//! read would otherwise wake the event loop first.
 
 mod pump;
 mod queues;

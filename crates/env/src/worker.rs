@@ -64,7 +64,7 @@ impl Worker {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JobHandle<T> {
         let (sender, receiver) = oneshot::channel();
-        // If the connection has closed, the result is dropped on the thread that created it.
+        // If the connection has closed, nobody receives the result, and the job's thread drops it.
         let job = move || drop(sender.send(work()));
         match permit {
             None => job(),

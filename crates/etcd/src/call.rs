@@ -97,7 +97,9 @@ impl Call {
         let admit = |caller| Self::admit(server, peer, (method, format), needs_leader, caller);
         let has_credentials = token.is_some() || !peer.origin.certified_names.is_empty();
         let mut identified = identify(server, peer, token);
-        // The wait counts as a call, so that the call limits also bound unauthenticated waiters.
+        // Unknown credentials may belong to a user that this node has not applied yet, so wait for
+        // the node to catch up. The wait counts as a call, so that the call limits also bound
+        // unauthenticated waiters.
         if identified.is_err()
             && has_credentials
             && !is_open
@@ -129,7 +131,8 @@ impl Call {
         if let Some(caller) = &caller {
             peer.origin.account.set_user(&caller.name());
         }
-        // Short calls have no limit here, because HTTP/2's stream limit queues them in the client.
+        // Short calls of a logged-in client have no limit per connection here, because HTTP/2's
+        // stream limit queues them in the client.
         let (calls, calls_max) = match peer.has_logged_in.get() {
             true => {
                 (method.is_long_lived().then(|| peer.long_calls.get()), ETCD_CONNECTION_CALLS_MAX)
@@ -351,7 +354,8 @@ impl Call {
             if error.is_disk_full() || matches!(error, Error::Overloaded { .. }) {
                 return None;
             }
-            // The client must reach another node before its leases expire.
+            // Do not retry if this node's disk is full, because the client must reach another node
+            // before its leases expire.
             if Cause::NodeDiskFull.is_cause_of(error) {
                 return None;
             }
@@ -361,7 +365,7 @@ impl Call {
             let is_cut_off = self.needs_leader && self.server.is_cut_off();
             (now < deadline && !is_cut_off).then_some(HOLD_PAUSE)
         };
-        // A denial ends the retries like a reply.
+        // `transpose` makes a permission denial look like a reply, so that it is not retried.
         let attempt = async || transpose(attempt().await);
         // etcd's requests have no idempotency keys.
         let policy = RetryPolicy::for_client(RequestKind::Write);

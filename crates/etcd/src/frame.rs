@@ -21,14 +21,14 @@ pub fn framed(message: &impl prost::Message) -> Bytes {
 /// Splits a stream's chunks into messages. A message that arrives in one chunk is not copied.
 #[derive(Debug, Default)]
 pub struct Deframer {
-    /// The beginning of a message, from earlier pieces.
+    /// The beginning of a message, from earlier chunks.
     begun: BytesMut,
     /// The unconsumed part of the latest chunk.
     piece: Bytes,
 }
 
 impl Deframer {
-    /// Adds the next piece.
+    /// Adds the next chunk of the stream.
     pub fn push(&mut self, piece: Bytes) {
         self.begun.extend_from_slice(&self.piece);
         self.piece = piece;

@@ -88,7 +88,8 @@ pub async fn serve(
         let metadata = Metadata::of(&head.headers, METADATA);
         let call = Call::begin(&server, &peer, (method, format), metadata).await?;
         let reading = read_body(call.request_bytes_max());
-        // An authenticated body may wait for memory, so only the HTTP server can detect a stall.
+        // Apply the request timeout only to unauthenticated clients. The body of an authenticated
+        // client may wait for memory, and only the HTTP server can tell that from a stalled client.
         let body = if call.is_stranger() {
             call.in_time(&exchange, reading).await?
         } else {
@@ -184,7 +185,8 @@ impl HttpExchange<'_> {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let users = self.server.api.roster().users();
         if !self.peer.has_logged_in.get() && self.server.tokens.anybody(&users).is_none() {
-            // Otherwise unauthenticated clients could hold all of the node's connections.
+            // Close the connection of an unauthenticated client. Otherwise such clients could hold
+            // all of the node's connections.
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         // Sending fails only if the client has disconnected.

@@ -30,8 +30,8 @@ use crate::server::Server;
 
 pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// Clients queue their calls beyond this number. Long-lived calls are refused earlier, so they can
-/// never occupy all streams and make that queue wait for ever.
+/// HTTP/2's limit on concurrent streams, beyond which clients queue their calls. Long-lived calls
+/// have a lower limit, so they can never occupy all streams and block the queued calls for ever.
 const STREAMS_MAX: usize = ETCD_CONNECTION_CALLS_MAX + 1024;
 /// The memory budget for queued small frames, at 256 bytes each. Exceeding it closes the
 /// connection. A client may fill a stream's window with lease renewals, each in its own frame.

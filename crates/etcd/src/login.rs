@@ -15,8 +15,9 @@ use quorate_env::Rng;
 
 use crate::server::Options;
 
-/// The expiry time of a new token. Some clients log in only once, because etcd renews a token on
-/// each use. Version 0.3 issues tokens that last an hour, and also reads this field.
+/// The expiry time of a new token: it never expires. Some clients log in only once, because etcd
+/// renews a token on each use. Version 0.3 issues tokens that last an hour, and also reads this
+/// field.
 const NEVER: u64 = u64::MAX;
 
 /// Issues and verifies tokens.

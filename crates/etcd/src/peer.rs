@@ -115,7 +115,8 @@ impl ClientConnection {
         }
     }
 
-    /// Returns the client as `user`. The result is the same allocation until the user changes.
+    /// Returns the identity (user and connection) to which this client's commands are attributed.
+    /// The result is the same allocation until `user` changes.
     pub(crate) fn sender(&self, server: &Server, user: Option<Bytes>) -> Rc<Sender> {
         let mut latest = self.sender.borrow_mut();
         latest.take_if(|sender| sender.actor.user != user);
@@ -156,9 +157,10 @@ impl ClientConnection {
         turn
     }
 
-    /// Waits until the client and the pool have space for a response that copies `bytes` of shared
-    /// data. The reply of a read needs only [`ClientConnection::await_turn`], because the node has
-    /// admitted it.
+    /// Waits until the client has read enough, and the buffer pool has space for a response that
+    /// copies `bytes` of shared data. The reply of a read needs only
+    /// [`ClientConnection::await_turn`], because the node has already checked that the pool has
+    /// space for that reply.
     pub(crate) async fn await_space(&self, server: &Server, bytes: usize) {
         let _turn = self.await_turn(server, SizeClass::of(bytes)).await;
         pause_while(server, || !self.pool_has_space(bytes)).await;
@@ -176,9 +178,10 @@ impl ClientConnection {
             && self.pool_has_space(bytes)
     }
 
-    /// Tells the pool whether the connection's memory depends on the client, which has yet to
-    /// finish requests of `incomplete` bytes. One paused watch does not make a client count as
-    /// stalled while most of its memory is in writes that wait for the node.
+    /// Tells the buffer pool whether freeing the connection's memory depends on the client reading
+    /// or sending. `incomplete` is the size of the requests that the client has yet to finish
+    /// sending. One paused watch does not make a client count as stalled while most of its memory
+    /// is in writes that wait for the node.
     pub(crate) fn report_waiting(&self, incomplete: usize) {
         let responses =
             self.small.backlog.unread.load(Relaxed) + self.large.backlog.unread.load(Relaxed);

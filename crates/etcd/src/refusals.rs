@@ -11,7 +11,8 @@ impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let status = match &error {
             _ if error.is_disk_full() => Self::NO_SPACE,
-            // An etcd member with a full disk stops. "No leader" would make clients abandon leases.
+            // Report a stopped server, because an etcd member with a full disk stops. "No leader"
+            // would make clients abandon their leases.
             _ if Cause::NodeDiskFull.is_cause_of(&error) => Self::STOPPED,
             Error::NotApplied { .. } => Self::NO_LEADER,
             Error::Unknown { .. } => Self::TIMED_OUT,

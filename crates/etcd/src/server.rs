@@ -199,7 +199,8 @@ impl Server {
         &self.tokens
     }
 
-    /// Waits briefly for users that this node has not applied yet.
+    /// Waits briefly for this node to catch up with the leader, because a failed login may name a
+    /// user that this node has not applied yet.
     pub(crate) async fn catch_up_for_login(&self) {
         if !self.is_cut_off() {
             catch_up_for_login(self.api.catch_up(), self.env.clock.sleep(LOGIN_WAIT_MAX)).await;

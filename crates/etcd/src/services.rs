@@ -27,7 +27,7 @@ use crate::wire::CallTransport;
 /// Serves a call to completion. The futures of long-lived and rare calls are boxed, so that they do
 /// not enlarge the future of the frequent calls.
 pub(crate) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
-    // A client that leaves its responses unread must wait before it causes more.
+    // If the client has too many unread responses, delay this call until the client reads them.
     if !call.peer.has_space(SizeClass::Small) {
         Box::pin(call.peer.await_call(&call.server)).await;
     }
@@ -161,7 +161,8 @@ async fn send<M: Message>(
     ResponseInfo { weight, is_of_write }: ResponseInfo,
     make: impl FnOnce() -> Result<M, Status> + Send + 'static,
 ) -> Result<(), Status> {
-    // The response of a write can't wait. Instead, the connection's next calls wait for it.
+    // The response of a write can't wait for buffer space. It counts as small whatever its size,
+    // which makes the connection's next calls wait until the client has read it.
     let size = if is_of_write { SizeClass::Small } else { SizeClass::of(weight) };
     let (format, is_large) = (call.format, weight > LARGE_BYTES);
     let reserved = is_large.then(|| call.peer.reserve(size, weight.min(OUTPUT_BYTES_MAX)));
@@ -188,7 +189,7 @@ fn too_large(is_of_write: bool) -> Status {
     )
 }
 
-/// `header` as the field of a response about `revision`.
+/// Returns `header` with its revision set to `revision`, as the header field of a response.
 fn at(header: ResponseHeader, revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..header })
 }

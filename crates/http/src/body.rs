@@ -13,8 +13,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use crate::client::Client;
 use crate::error::{Problem, ProblemKind};
 
-/// A lock that lets only one body for the Redis front-end at a time wait for memory or overdraw the
-/// buffer pool.
+/// A lock for request bodies that are piped into the Redis front-end. Only one such body at a time
+/// may wait for memory or exceed the buffer pool's limit.
 pub(crate) type OverdraftLock = Arc<Mutex<()>>;
 
 /// A request body, which is charged to its connection until it is dropped.
@@ -27,8 +27,9 @@ pub(crate) struct ChargedBody {
 }
 
 impl ChargedBody {
-    /// Lets another request overdraw the pool, while this body stays charged. A handler must call
-    /// this before it waits for other clients.
+    /// Lets another request exceed the buffer pool's limit, which only one request at a time may
+    /// do, while this body stays charged. A handler must call this before it waits for other
+    /// clients.
     pub(crate) fn release_overdraft(&mut self) {
         if self.charge.is_overdrawn() {
             self.charge = self.charge.account().charge(self.charge.bytes());
@@ -68,7 +69,8 @@ pub(crate) async fn read(
 }
 
 /// Like [`read`], for commands that are piped into the Redis front-end. That front-end may need the
-/// pool's overdraft to receive the commands, so the body holds the [`OverdraftLock`] instead.
+/// pool's overdraft (the permission for one request to exceed the limit) to receive the commands,
+/// so the body holds the [`OverdraftLock`] instead.
 pub(crate) async fn read_for_pipe(client: &Client, body: Body) -> Result<ChargedBody, Problem> {
     let turn = Some(&client.overdraft_lock);
     let mut held = read_charged(client.account(), body, COMMAND_BYTES_MAX, turn).await?;

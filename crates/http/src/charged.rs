@@ -22,8 +22,9 @@ pub(crate) enum OverflowPolicy {
     Send,
 }
 
-/// Changes `charge` from the size of a reply to the size of its response. The node has admitted the
-/// reply, so only a response that is much larger than the reply can be refused.
+/// Changes `charge` from the size of a reply to the size of its response. The node has already
+/// checked that the pool has space for the reply, so only a response that is much larger than the
+/// reply can be refused.
 fn resize(
     charge: &mut Charge,
     bytes: usize,

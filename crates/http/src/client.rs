@@ -251,7 +251,8 @@ impl Client {
         self.check(check)
     }
 
-    /// Waits briefly for users that this node has not applied yet.
+    /// Waits briefly for this node to catch up with the leader, because a failed login may name a
+    /// user that this node has not applied yet.
     pub(crate) async fn catch_up_for_login(&self) {
         let barrier = self.handle.catch_up();
         match &self.clock {
@@ -445,7 +446,8 @@ impl Client {
             rights::check_db(known, call.db)?;
             rights::check(known, call.spec.id, call.args.as_args())
         };
-        // The cluster itself refuses the commands of `default` once that user has a record.
+        // The implicit user `default` needs no read barrier, because the cluster itself refuses its
+        // commands once ACL rules are stored for that user.
         let needs_cluster = matches!(self.caller, Caller::Known(..))
             && (call.spec.is_write() || !self.is_stale(call.consistency));
         let acl_version = self.confirm(needs_cluster, check).await?;

@@ -25,7 +25,8 @@ async fn get<T: Serialize>(
     consistency: Consistency,
     shape: impl FnOnce(String, String) -> T + Send + 'static,
 ) -> Result<Response, Problem> {
-    // Unlike GET, this command waits for the buffer pool, which the copy in the response needs.
+    // Unlike GET, `KV.GET` waits until the buffer pool has space. The JSON response needs that
+    // space, because it copies the value.
     let reply = client.read(["KV.GET", &key], consistency).await?;
     answer::json_of(client, reply, |reply| Ok(shape(key, text(reply)?))).await
 }

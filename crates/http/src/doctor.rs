@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 
 /// The assumed maximum latency of the message that reports a member's clock.
 const MESSAGE_MS: u64 = 100;
-/// The delay that a member with a full disk reports.
+/// A member reports that its disk is full by reporting a disk delay of at least this long.
 const FULL: Duration = Duration::from_secs(3600);
 
 async fn doctor(

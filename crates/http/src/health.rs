@@ -141,8 +141,8 @@ async fn current(client: &Client, status: &Status) -> ReadinessCheck {
     ReadinessCheck { name: "current", ok: true, detail: format!("reads see every write{limit}") }
 }
 
-/// True if `shard` has no leader for a reason outside this node. Such a shard fails through every
-/// node, and if that made all nodes unready, no client would reach the other shards.
+/// True if `shard` has no leader for a reason outside this node. Requests for such a shard fail on
+/// every node, and if that made all nodes unready, no client would reach the other shards.
 fn is_lost(root: &Status, shard: &ShardStatus) -> bool {
     let is_gone = |name: &String| {
         root.members.iter().any(|it| it.id == *name && it.silent_ms >= GONE_AFTER_MS)
@@ -164,8 +164,8 @@ fn database_of(shard: &ShardStatus, namespaces: &Namespaces) -> u8 {
     }
 }
 
-/// Returns a key of `shard` in its first database `db`. Two bytes after a prefix reach every slot,
-/// unless the prefix contains a hash tag.
+/// Returns a key that belongs to `shard` in its first database `db`. Appending two bytes to the
+/// shard's prefix can produce every hash slot, unless the prefix contains a hash tag.
 fn key_in(shard: &ShardStatus, db: u8, namespaces: &Namespaces) -> Option<Vec<u8>> {
     let mut key = shard.prefixes.first().map(|prefix| prefix.bytes().to_vec()).unwrap_or_default();
     let length = key.len();

@@ -113,8 +113,8 @@ async fn list(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Resp
     answer::json_of(&client, reply, shape).await
 }
 
-/// Removes the details that the caller may not see. In a listing of one type, the presence of a key
-/// is such a detail.
+/// Removes the key metadata that the caller may not see. If the request filters by data type
+/// (`has_type`), also removes the affected keys, because listing them would reveal their type.
 fn hide_details(client: &Client, mut page: Page, has_type: bool) -> Result<Page, Problem> {
     for key in &mut page.keys {
         let (name, kind) = (key.key.clone(), key.kind.as_deref().unwrap_or_default());

@@ -101,7 +101,8 @@ impl MountedService {
         let (respond, answer) = oneshot::channel();
         let body = UnreadBody { peer: Arc::clone(peer), body };
         let request = MountRequest { head, peer: Arc::clone(peer), body, respond };
-        // Each connection has one request at a time, so the connection limit bounds the waiters.
+        // `send` may wait for space in the channel. Each connection has one request at a time, so
+        // the connection limit bounds the number of waiting requests.
         let stopped = |_| Error::Stopped { reason: "this node has been shut down".into() };
         self.requests.send(request).await.map_err(stopped)?;
         let lost = |_| Error::unknown("the node was shut down before it answered");

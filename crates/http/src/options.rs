@@ -26,7 +26,7 @@ pub struct Options {
     /// Our version, for the index, the metrics and the OpenAPI document.
     pub version: String,
     /// The password of the user `default`, until ACL SETUSER changes that user. Every path except
-    /// the health checks needs one.
+    /// the health checks needs a password.
     pub password: Option<String>,
     /// If true, logging in as `default` with `password` grants all permissions, regardless of the
     /// user's stored rules.
@@ -45,7 +45,7 @@ pub struct Options {
     pub txn_limits: TxnLimits,
     /// The audit log.
     pub audit: Audit,
-    /// The node's observers of traffic.
+    /// The observers to which this front-end reports the commands of its clients.
     pub tap: Tap,
     /// The certificates, for the metrics and as further names of this node.
     pub certificates: Option<CertificateProvider>,

@@ -72,7 +72,7 @@ impl Peer {
 pub(crate) struct LongPollGuard(Arc<Peer>);
 
 impl LongPollGuard {
-    /// Keeps the mark until `body` has ended.
+    /// Wraps `body` so that this guard lives until the body is dropped.
     pub(crate) fn during(self, body: Body) -> Body {
         Body::new(LongPollBody { body, _mark: self })
     }

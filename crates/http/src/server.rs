@@ -79,7 +79,8 @@ impl Server {
         }
     }
 
-    /// Adds this front-end's metrics. `/metrics` shows them if the node calls this for its metrics.
+    /// Adds this front-end's metrics to `figures`. `/metrics` includes them only if the node calls
+    /// this method when it collects its metrics.
     pub fn describe(&self, figures: &mut Figures) {
         metrics::describe(&self.client, figures);
     }
@@ -262,7 +263,8 @@ impl Server {
             }
             Err(problem) => closing(problem.into_response()),
         };
-        // A session, unlike a password, does not stop a proxy from caching the response.
+        // A proxy does not cache the response to a request with an `Authorization` header. A
+        // session does not use that header, so forbid caching explicitly.
         let no_store = HeaderValue::from_static("no-store");
         response.headers_mut().insert(header::CACHE_CONTROL, no_store);
         Challenge::Session.apply(response)

@@ -31,7 +31,8 @@ use crate::{answer, backup, body, json, query};
 
 /// The path is not under `/v1`, because its directory determines the scope of the cookie.
 const PATH: &str = "/session";
-/// The header of all the page's requests. It is not `Authorization`, which a proxy may need.
+/// The header that carries the session token in every request of the dashboard. It is not
+/// `Authorization`, which a proxy may need.
 pub(crate) const HEADER: HeaderName = HeaderName::from_static("quorate-session");
 /// The value of [`HEADER`] while the page has no token.
 const NO_TOKEN: &[u8] = b"none";
@@ -79,8 +80,8 @@ pub(crate) fn proof(head: &Parts, peer: &Peer) -> Option<UnverifiedToken> {
     })
 }
 
-/// Removes the password that a browser has cached for HTTP Basic from the page's request after a
-/// logout. That password would log the user in again.
+/// After a logout, removes the `Authorization` header from the dashboard's requests. The browser
+/// may have cached an HTTP Basic password, which would log the user in again.
 pub(crate) fn apply_logout(head: &mut Parts) {
     if head.headers.contains_key(HEADER)
         && cookie::value(head) == Some(cookie::LOGGED_OUT.as_bytes())

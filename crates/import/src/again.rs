@@ -53,20 +53,22 @@ impl InexactKeys {
         }
     }
 
-    /// Forgets the keys that are not `unverified`, after a comparison of all keys.
+    /// After a comparison of all keys, stops tracking the keys that matched, and keeps only those
+    /// in `unverified`.
     pub(crate) fn retain(&mut self, unverified: &Keys) {
         for (db, key) in Vec::from_iter(self.0.keys().difference(unverified).cloned()) {
             self.0.remove((db, &key));
         }
     }
 
-    /// Copies the keys again.
+    /// Copies the tracked keys from the source again.
     pub(crate) fn copy_again(
         self,
         dumps: &mut DumpFetcher<'_>,
         blocks: &mut BlockBuilder,
     ) -> Outcome<()> {
-        // Do not delete a key that has expired, because the paused source still counts it.
+        // Do not delete the cluster's copy of a key that has expired at the source, because the
+        // paused source still counts the key.
         dumps.fetch_all(self.0.into_keys(), blocks, |_, _, _| Ok(()))
     }
 }

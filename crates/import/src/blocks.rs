@@ -107,7 +107,8 @@ pub(crate) struct BlockBuilder {
     position: Position,
     /// The position of the last block that was sent.
     sent: Position,
-    /// By [`Route::at`]: the offset up to which an earlier process has replayed the commands.
+    /// For each route, indexed by [`Route::at`]: the source offset up to which an earlier import
+    /// process has replayed the commands.
     pub(crate) replayed: BTreeMap<usize, u64>,
     /// The total arguments and bytes of all parts, counted as a node counts them.
     args: usize,
@@ -141,8 +142,8 @@ impl BlockBuilder {
         let is_flush = ["FLUSHALL", "FLUSHDB"].iter().any(|name| commands::is(args.at(0), name));
         if !self.routes.has_shards() {
             if is_flush {
-                // After a first split, a block without keys would go to the root group, and flush
-                // nothing.
+                // Add keys in the first and the last slot. If the cluster is split into shards
+                // meanwhile, a block without keys would go to the root group, and flush nothing.
                 self.put(0, 0, OwnedArgs::new(["EXISTS"].into_iter().chain(OUTER_TAGS)).as_args())?;
             }
             return self.put(0, db, args);
@@ -176,8 +177,9 @@ impl BlockBuilder {
         Ok(())
     }
 
-    /// True if an earlier process has already sent the next data to `route`. A command must not run
-    /// twice, and a key from the snapshot would undo the commands that followed it.
+    /// True if an earlier import process has already sent `route` the data at the current position,
+    /// which must then be skipped. A command must not run twice, and a key from the snapshot would
+    /// undo the commands that followed it.
     fn is_replayed(&self, route: usize) -> bool {
         self.replayed.get(&route).is_some_and(|replayed| match self.position {
             Position::Commands { offset, .. } => offset < *replayed,

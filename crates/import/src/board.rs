@@ -85,8 +85,8 @@ pub(crate) struct SourceShard {
     pub(crate) is_following: AtomicBool,
     /// The position of the last block that the cluster has applied without an error.
     pub(crate) confirmed: Mutex<Position>,
-    /// The blocks after `confirmed` contain only changes from a replication stream, so the import
-    /// can return to that position if the cluster rejects a replayed command.
+    /// True if the blocks after `confirmed` contain only changes from a replication stream, so the
+    /// import can return to that position if the cluster rejects a replayed command.
     pub(crate) can_rewind: AtomicBool,
     /// Samples of `received`, each with the time at which the data after it arrived.
     arrivals: Mutex<VecDeque<(u64, Instant)>>,

@@ -68,7 +68,8 @@ impl Checkpoint {
 pub(crate) struct Checkpoints(pub(crate) Vec<Checkpoint>);
 
 impl Checkpoints {
-    /// Takes over the shards' chains that belong to `root`, and begins the others.
+    /// Continues each shard's chain of import steps if it belongs to the same import as `root`.
+    /// Begins a new chain in the other shards.
     pub(crate) fn of(
         target: &mut TargetClient,
         root: Checkpoint,
@@ -101,9 +102,9 @@ impl Checkpoints {
         self.0.get_mut(route.chain).expect("each group has a chain")
     }
 
-    /// Adds facts about the `source` that only the shards' records may contain to the root group's
-    /// record: the snapshot or server process that the first keys came from, whether the replay has
-    /// stopped, and whether the cut-over was recopying keys.
+    /// Copies into the root group's import record the facts about `source` that may so far be
+    /// stored only in the shards' records: the snapshot or server process that the first keys came
+    /// from, whether the replay has stopped, and whether the cut-over was recopying keys.
     pub(crate) fn complete_root(&mut self, routes: &Routes, source: &[Arc<SourceShard>]) {
         for (route, of) in routes.all().skip(1).flat_map(|it| source.iter().map(move |of| (it, of)))
         {

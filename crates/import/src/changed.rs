@@ -30,7 +30,7 @@ pub(crate) struct ChangedKeys<'a> {
     keys: KeyNames,
     /// The stream offset at which the current round ends and the collected keys are copied.
     round_end: u64,
-    /// The position of the last round.
+    /// The source position at the end of the last round of copying.
     position: Position,
 }
 
@@ -94,7 +94,8 @@ impl<'a> ChangedKeys<'a> {
         Ok(())
     }
 
-    /// Copies the keys, if the commands up to `offset` end a round.
+    /// Copies the collected keys, if the stream has reached the end of the current round at
+    /// `offset`.
     ///
     /// Invariant: the position moves only here, so the commands after it name all keys that the
     /// cluster may lack.

@@ -96,7 +96,8 @@ impl<R: BufRead> CommandReader<R> {
         for at in 0..count {
             let length = self.header(b'$')?;
             let size = self.bytes.len().saturating_add(length).saturating_add(at * BYTES_PER_ARG);
-            // The importer splits a RESTORE payload into pieces, so Redis's own limit applies.
+            // The importer splits a RESTORE payload into pieces, so the payload may exceed
+            // Quorate's limits. Only Redis's own size limit applies.
             let name = self.spans.first().and_then(|name| self.bytes.get(..name.end as usize));
             let fits = match name.is_some_and(is_restore) && at < 16 {
                 true => size <= 2 * REFUSED_BYTES_MAX,
@@ -366,8 +367,8 @@ pub(crate) fn flush(databases: &[u64], blocks: &mut BlockBuilder) -> Outcome<()>
     databases.iter().try_for_each(|db| blocks.command(*db, OwnedArgs::new(["FLUSHDB"]).as_args()))
 }
 
-/// Puts `command` into `blocks`, with the position after it. `db` is the selected database.
-/// After [`StepError::Unfit`], nothing was added.
+/// Adds `command` to `blocks`, together with the source position that follows the command. `db` is
+/// the selected database. If this returns [`StepError::Unfit`], nothing was added.
 pub(crate) fn replay(
     command: &Command<'_>,
     db: &mut u64,

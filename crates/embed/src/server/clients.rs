@@ -1,4 +1,4 @@
-//! Holds a server's clients back at the start, and closes their connections at a shutdown.
+//! Delays serving clients while a server starts, and closes their connections when it shuts down.
 
 use std::rc::Rc;
 use std::time::Duration;

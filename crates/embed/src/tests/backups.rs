@@ -52,7 +52,7 @@ fn a_backup_is_restored_on_another_engine_as_a_cluster_that_other_nodes_join() {
         let builder = |name| stable_leader(Builder::new(name).in_memory()).network(&network);
         let first = builder("r1").data_dir(dir.path()).engine(Engine::disk());
         first.restore(Cursor::new(backup)).await.unwrap();
-        // The nodes of a restored cluster keep their usual startup code.
+        // The nodes of a restored cluster start with `bootstrap_expect`, like those of a new one.
         let _first = first.bootstrap_expect(2, ["r1", "r2"]).start().await.unwrap();
         let second = builder("r2").bootstrap_expect(2, ["r1", "r2"]).start().await.unwrap();
         let new = second.store().timeout(LONG);
@@ -149,7 +149,8 @@ fn without_a_majority_only_a_stale_backup_is_possible() {
 #[test]
 fn a_backup_with_shards_is_refused_with_advice() {
     run(async {
-        // Applications cannot run shards, but this hidden setting lets the test make such a backup.
+        // Applications cannot run shards, but this hidden setting lets the test back up a sharded
+        // cluster.
         let sharded = Builder::new("n1")
             .in_memory()
             .network(&Network::new())

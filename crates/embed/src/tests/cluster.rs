@@ -114,7 +114,7 @@ fn flushall_at_the_memory_limit_lets_the_next_write_succeed() {
         assert_eq!(store.set("k", "v").await.unwrap_err().kind(), ErrorKind::Rejected);
         store.command(["FLUSHALL"]).await.unwrap();
         store.set("k", "v").await.unwrap();
-        // Memory is also cleaned up when there are no further writes and nobody waits for it.
+        // The engine frees the deleted keys' memory even if no further write needs that memory.
         store.wait_until(|status| status.engine_waiting == 0).await.unwrap();
     });
 }

@@ -7,7 +7,8 @@ use std::io::Cursor;
 
 use crate::{Builder, Network, blocking};
 
-/// Scripts whose many results abort the process if the sandbox depends on how Lua is compiled.
+/// Lua scripts in which a call returns many values, each with its expected reply. They would abort
+/// the process if the sandbox depended on how Lua is compiled.
 const SCRIPTS: [(&str, i64); 3] = [
     ("return select('#', pcall(string.byte, string.rep('a', 30), 1, 30))", 31),
     ("return select('#', xpcall(function() return unpack({}, 1, 30) end, error))", 31),

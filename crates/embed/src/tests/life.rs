@@ -152,7 +152,8 @@ fn a_node_keeps_serving_after_calls_are_cancelled_in_flight() {
         for _ in 0..100 {
             let mut call = Box::pin(store.increment("n", 1));
             let polled = std::future::poll_fn(|cx| std::task::Poll::Ready(call.as_mut().poll(cx)));
-            // If this thread is preempted during the poll, the node can reply before it returns.
+            // If this thread is preempted during the poll, the node can reply before the poll
+            // returns.
             completed += i64::from(polled.await.is_ready());
         }
         assert!(completed < 100, "no call was abandoned");

@@ -32,7 +32,8 @@ use crate::requests;
 use crate::versioned::local::InProcessClient;
 use crate::{Builder, ErrorKind, Network, Store};
 
-/// The reply after the scripted failures. An error reply ends a request of any type.
+/// The error text that the fake node replies with after its scripted failures. It is an error
+/// reply, because an error ends a request of any type.
 const EXECUTED: &str = "the fake node has executed the request";
 
 /// The failures with which the fake node responds to the next submissions.

@@ -27,7 +27,8 @@ async fn one(watch: &mut Watch) -> Event {
     events.remove(0)
 }
 
-/// Polls `waiter` until its key is written.
+/// Polls the lock request `waiter` until `watch` reports that the request has written its key.
+/// Panics if the request completes instead of waiting.
 async fn queued(
     waiter: Pin<&mut impl Future<Output = Result<Lock, crate::Error>>>,
     watch: &mut Watch,

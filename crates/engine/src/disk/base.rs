@@ -94,7 +94,7 @@ pub(super) struct DiskTree {
     seqno: SequenceNumberCounter,
     visible: SequenceNumberCounter,
     cache: Arc<Cache>,
-    /// Memory for the filters of all levels but the first.
+    /// The memory limit for the Bloom filters of all levels but the first.
     filter_bytes_max: AtomicU64,
     /// How many files may stay open.
     files_max: usize,
@@ -232,8 +232,8 @@ impl DiskTree {
     }
 
     /// Closes and reopens the tree, which removes files that a flush or compaction left half
-    /// written. Returns false and does nothing while an earlier state has readers. Must not be
-    /// called while other work on the tree is in progress.
+    /// written. Returns false and does nothing while a view or an earlier table list has readers.
+    /// Must not be called while other work on the tree is in progress.
     pub(super) fn reopen(&self) -> Result<bool, EngineError> {
         // Order matters: concurrent callers wait at this lock, and so never find the tree closed.
         let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
@@ -254,7 +254,7 @@ impl DiskTree {
         self.is_filling.load(Ordering::Relaxed)
     }
 
-    /// True when the tree has batches after the index in its meta record.
+    /// True if the tree contains batches that are newer than the applied index in its meta record.
     pub(super) fn lacks_meta(&self) -> bool {
         self.lacks_meta.load(Ordering::Relaxed)
     }
@@ -376,12 +376,12 @@ impl DiskTree {
         PinnedTree::new(Arc::clone(self), self.tables())
     }
 
-    /// Counts another pin.
+    /// Counts another `PinnedTree` (a frozen version of this tree that a reader holds).
     pub(super) fn pin_again(&self) {
         self.pins.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Ends a pin.
+    /// Stops counting a `PinnedTree` that is being dropped.
     pub(super) fn unpin(&self) {
         self.pins.fetch_sub(1, Ordering::AcqRel);
     }
@@ -530,8 +530,8 @@ impl DiskTree {
         compacted
     }
 
-    /// Makes the tree forget its earlier versions, and drops earlier tables that nobody reads. Both
-    /// keep files on the disk.
+    /// Drops the LSM tree's earlier versions, and the earlier table lists that have no readers.
+    /// Both keep obsolete files on the disk.
     fn forget_versions(&self, tree: &AnyTree) -> Result<(), EngineError> {
         internals::forget_versions(tree, &self.home.path(), self.visible.get()).map_err(told)?;
         self.is_alone_with_its_tables();
@@ -647,7 +647,7 @@ fn write_long(
     Ok(())
 }
 
-/// Drops tables that nobody else uses; true when none are left.
+/// Drops the replaced table lists that have no readers. Returns true if no list is left.
 fn forget_unused(replaced: &mut Vec<Arc<Tables>>) -> bool {
     replaced.retain(|tables| Arc::strong_count(tables) > 1);
     replaced.is_empty()

@@ -46,7 +46,8 @@ impl VisitedRecords {
 }
 
 impl<'a> DiskScan<'a> {
-    /// Visits all records from `from` to `to`. `held` may contain the first of them.
+    /// Creates a scan of the records from `from` to `to`. `held` is a prefetched range that may
+    /// contain the first records, which then need no disk read.
     pub(super) fn new(
         pin: &'a PinnedTree,
         held: Option<&'a FetchedRange>,

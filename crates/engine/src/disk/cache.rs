@@ -13,8 +13,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Memory that a record takes besides its bytes: its slot, its handle, two allocations.
 const OVERHEAD_BYTES: u64 = 160;
-/// Space is allocated at the start for records of this size, so that the tables never grow in the
-/// middle of a command.
+/// The expected size of a record. The cache allocates its hash tables up front for records of this
+/// size, so that the tables never grow in the middle of a command.
 const EXPECTED_BYTES: u64 = 384;
 /// The maximum size of a cached record, as a divisor of the cache size.
 const SHARE: u64 = 16;

@@ -86,13 +86,14 @@ impl DiskOptions {
         self.cache_bytes / 4
     }
 
-    /// The share of the filters of all levels but the first: a sixteenth. That is enough for about
-    /// as many keys as the marks.
+    /// Returns the memory for the Bloom filters of all levels but the first: a sixteenth of the
+    /// total. That covers about as many keys as the key mark cache does.
     pub(super) fn filter_bytes(self) -> u64 {
         self.cache_bytes / 16
     }
 
-    /// The share of the block cache: the rest. The system's page cache keeps blocks, too.
+    /// Returns the size of the block cache: the memory that the other caches leave. The system's
+    /// page cache keeps blocks, too.
     fn block_cache_bytes(self) -> u64 {
         let records = self.record_cache_bytes() + self.range_cache_bytes();
         self.cache_bytes - records - self.marks_bytes() - self.filter_bytes()
@@ -117,7 +118,8 @@ pub struct DiskFactory {
     blocks: Arc<Cache>,
     /// How many files of one tree stay open.
     files_max: AtomicUsize,
-    /// The number of shares into which the caches and open files are divided. This factory has one.
+    /// The number of shares into which the caches and open files are divided. This factory's
+    /// engines use one of the shares.
     parts: u16,
     /// The directory that is being opened ahead of time.
     ahead: Mutex<Option<(PathBuf, JoinHandle<OpenResult>)>>,
@@ -158,7 +160,7 @@ impl DiskFactory {
     }
 }
 
-/// Opens states, on any thread.
+/// Opens the states (full copies of the data) in an engine directory. Works on any thread.
 pub(super) struct StateOpener {
     options: DiskOptions,
     parts: u16,
@@ -200,7 +202,7 @@ impl StateOpener {
             let mut engine = self.open_at(home(*number)?)?;
             if let Some(other) = &mut newest {
                 // After a crash between the arrival of a new state and the removal of the old one,
-                // both are complete. The one with the higher applied index is right.
+                // both are complete. Keep the state with the higher applied index.
                 if other.applied() >= engine.applied() {
                     engine.retire();
                     continue;

@@ -43,7 +43,8 @@ pub(super) struct StateDir {
     number: u64,
     kept: AtomicBool,
     note: Mutex<Vec<u8>>,
-    /// The temporary directory that contains a shadow copy, and is removed with the copy.
+    /// The temporary directory that contains a read-only copy made by `StateDir::shadow`. It is
+    /// removed with the copy.
     within: Option<TempDir>,
 }
 
@@ -147,7 +148,8 @@ impl StateDir {
         Ok(shadow)
     }
 
-    /// True for a state that was sealed and not retired, and for its shadow.
+    /// True if the state was marked complete and has not been replaced, or if it is a temporary
+    /// copy made by `StateDir::shadow`.
     pub(super) fn is_whole(&self) -> bool {
         self.kept.load(Ordering::Acquire) || self.within.is_some()
     }

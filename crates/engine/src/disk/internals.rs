@@ -86,7 +86,8 @@ pub(super) fn records(tree: &AnyTree) -> RecordCounts {
 mod tests {
     use super::*;
 
-    /// The hidden modules, and the hidden methods that lead to their types.
+    /// The undocumented modules of `lsm-tree`, and its undocumented methods that return their
+    /// types.
     const HIDDEN: &str = "::blob_tree ::checksum:: ::coding lsm_tree::file lsm_tree::merge \
         ::mvcc_stream lsm_tree::range lsm_tree::table InternalValue .current_version( \
         .get_version_history_lock( .get_internal_entry( .flush_active_memtable(";

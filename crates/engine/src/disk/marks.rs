@@ -28,7 +28,7 @@ const HEAD_WORDS: usize = 4;
 /// Memory is allocated in pages of this size.
 const PAGE_BYTES: u64 = 4096;
 const _: () = assert!(HEAD_WORDS + KEYS * TAG_WORDS == WORDS && WORDS * 2 == BUCKET_BYTES);
-// A word of the bucket has one bit for each key.
+// A bucket stores one flag per key in a `u16`.
 const _: () = assert!(KEYS <= u16::BITS as usize);
 /// The number of changes whose buckets are loaded together.
 const TOGETHER: usize = 16;
@@ -68,8 +68,8 @@ struct PendingMark {
 /// A hash table of fixed size with the marks of keys. In a full bucket, a new mark evicts another.
 pub(super) struct PresenceTable {
     words: Vec<u16>,
-    /// Where the first bucket is, so that each bucket fills two cache lines and does not touch a
-    /// third.
+    /// The index of the first bucket's first word. It aligns the buckets, so that each fills two
+    /// cache lines and does not touch a third.
     start: usize,
     buckets: usize,
     hasher: SipHasher13,
@@ -150,8 +150,8 @@ fn victim(bucket: &mut Bucket) -> usize {
 
 fn put(bucket: &mut Bucket, tag: HashTag, mark: PresenceMark) -> InsertResult {
     if let Some(at) = position(bucket, tag) {
-        // Only a key that was marked as plain counts as put again. One that was only looked up does
-        // not.
+        // Protect the mark from eviction only if the key was written before, and so is marked as
+        // plain. A key that was only looked up and found absent gets no such protection.
         if mark_at(bucket, at) == PresenceMark::Plain {
             bucket[0] |= 1 << at;
         }
@@ -364,7 +364,7 @@ mod tests {
         assert!(has(&keys, &key(1)), "the batch is open");
         keys.end_batch();
         assert!(!has(&keys, &key(1)));
-        // The last change counts.
+        // If a batch changes a key several times, the last change determines its mark.
         mark(&mut keys, [3, 4].into_iter());
         for n in [3, 4] {
             keys.change(&key(n));
@@ -380,7 +380,7 @@ mod tests {
         let mut keys = PresenceTable::new(64 * 1024);
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
-        // The first mark of a key with this first byte.
+        // No key with this first byte has been marked before.
         keys.change(b"other");
         keys.mark(b"other");
         keys.end_batch();
@@ -444,7 +444,7 @@ mod tests {
             assert_eq!(keys.of(&key(n)), Some(PresenceMark::Absent));
         }
         assert_eq!((0..10).filter(|n| has(&keys, &key(*n))).count(), 10);
-        // When no key is absent, the others are removed by age as usual.
+        // If the bucket has no mark of an absent key, plain marks are evicted by age as usual.
         mark(&mut keys, 300..312);
         assert_eq!((300..312).filter(|n| has(&keys, &key(*n))).count(), 12);
         assert!(keys.mark_absent(&key(400)), "somebody has gone");

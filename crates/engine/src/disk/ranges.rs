@@ -33,8 +33,8 @@ const DROPPED_SHARE: u64 = 8;
 /// Values shorter than this are copied, because a value may be a slice of a table block and would
 /// keep the whole block alive.
 const COPIED_BYTES: usize = 4096;
-/// A range is first loaded after this many misses. If it turns out too large for that count, the
-/// next try waits until the count has grown by this factor.
+/// A range is first loaded after this many misses. If the range is too large to be worth loading
+/// for so few misses, the next try waits until the count has grown by this factor.
 const MISSES_MIN: u64 = 4;
 /// The number of bytes whose loading costs about as much as one cache miss.
 const BYTES_PER_MISS: u64 = 16 * 1024;
@@ -79,7 +79,8 @@ impl CachedRange {
             return;
         }
         let (prefix, _) = from.split_at(RangeGrouping::PREFIX_BYTES);
-        // A bound without the prefix is the first key after this range.
+        // If `to` lacks this range's prefix, it is the first key after the range, so the scan needs
+        // no upper bound.
         let end = match to.starts_with(prefix) {
             true => Bound::Excluded(RangeKey::new(to)),
             false => Bound::Unbounded,
@@ -175,7 +176,8 @@ impl RangeCache {
         let mut dropped = std::mem::take(&mut self.dropped);
         dropped.extend(std::mem::take(&mut self.ranges).into_values());
         let loading = self.loading.as_ref().map(|_| BTreeMap::new());
-        // A key that is too short for a number says nothing about the ranges before it.
+        // If the last key is too short to contain a range number, assume that every range may have
+        // records.
         let last = last.zip(grouping).map(|(key, it)| it.number_of(key).unwrap_or(u64::MAX));
         *self = Self { grouping, last, loading, dropped, ..Self::new(self.bytes_max) };
     }
@@ -205,8 +207,8 @@ impl RangeCache {
     #[inline]
     pub(super) fn of_key(&self, key: &[u8]) -> Option<&CachedRange> {
         let number = self.number_of(key)?;
-        // Ranges after `last` are known to be empty. A trial asks for one when it reads a new range
-        // that exists only in its own layer.
+        // Ranges after `last` are known to be empty. A trial execution (dry run) looks up such a
+        // range when it reads a collection that exists only in its own uncommitted writes.
         if self.last < Some(number) {
             return Some(&self.empty);
         }
@@ -221,8 +223,8 @@ impl RangeCache {
         self.grouping?.is_one_range(from, to).then(|| self.of_key(from))?
     }
 
-    /// Counts a miss: the device was needed for `key`, or for a visit from there on. Enough misses
-    /// schedule a load of the range.
+    /// Counts a cache miss: a lookup of `key`, or a scan from `key` on, had to read the disk.
+    /// Enough misses schedule a load of the range.
     pub(super) fn miss(&self, key: &[u8]) {
         let Some(number) = self
             .number_of(key)

@@ -135,7 +135,8 @@ impl MemoryLayers {
         }
     }
 
-    /// True when a mark is enough to answer `need`.
+    /// True if `need` requires no disk read, because the batch only replaces the key, and the key's
+    /// mark says whether the record exists.
     pub(super) fn is_marked_enough(&self, need: &Prefetch) -> bool {
         need.only_replaced && self.marks.of(&need.key).is_some()
     }

@@ -40,7 +40,8 @@ impl TempEngines {
     }
 }
 
-/// An empty engine that is not sealed yet, as during a restore. Its tables have another form.
+/// An empty engine that is not sealed yet, as during a restore. Unlike a sealed engine, it
+/// partitions the filters and indexes of all its tables.
 fn filling(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
     DiskFactory::new(options).fresh(dir).unwrap()
 }
@@ -138,7 +139,8 @@ fn keys_over_the_lsm_tree_length_limit_stay_sorted() {
         both.write(applied).unwrap();
         both.compare();
     }
-    // Every bound, also between long keys with the same head.
+    // Scan with many pairs of bounds, including bounds between long keys that share the prefix
+    // which the tree stores verbatim.
     let keys: Vec<_> = content(&both).unwrap().into_keys().collect();
     assert!(keys.iter().filter(|key| wire::is_long(key)).count() > 40);
     for from in keys.iter().step_by(7) {

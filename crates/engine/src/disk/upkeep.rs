@@ -41,7 +41,7 @@ pub(super) struct DueWork {
     pub(super) flush: bool,
     pub(super) compaction: bool,
     pub(super) reopening: ReopenState,
-    /// Tombstones are purged as soon as this index is durable.
+    /// A full compaction drops the tombstones as soon as this applied index is durable.
     pub(super) purge_from: Option<u64>,
 }
 
@@ -51,7 +51,7 @@ pub(super) enum ReopenState {
     #[default]
     No,
     Now,
-    /// At the next [`crate::Background::checkpoint`].
+    /// The tree is reopened at the next [`crate::Background::checkpoint`].
     Later,
 }
 
@@ -78,7 +78,8 @@ const PURGE_RECORDS: u64 = 16 * 1024;
 /// merges tables even for a small gain. It also checks for such a gain at this interval.
 const QUIET: u32 = 10;
 
-/// The caches are not resized while their size is within the target divided by this number.
+/// The caches are not resized while their size differs from the target size by at most the target
+/// divided by this number.
 const TOLERATED_PART: u64 = 8;
 
 /// Whether the disk has space.
@@ -249,9 +250,9 @@ impl DiskEngine {
     fn judge(&mut self, result: Result<bool, EngineError>) -> Result<bool, EngineError> {
         match result {
             Ok(done) => {
-                // `full` stays set while failed work waits for its retry, because other work's
-                // success does not show that it would find space. Nor does a step that did nothing
-                // while a flush is pending.
+                // `full` stays set while a job that found the disk full waits for its retry,
+                // because the success of another job does not show that the retry would find space.
+                // `full` also stays set if this job did nothing while a flush is pending.
                 if done || self.resident.flushing.is_none() {
                     self.space.full = self.space.waits;
                 }
@@ -310,16 +311,16 @@ impl DiskEngine {
                 }
                 WorkResult::Compacted(result) => {
                     self.busy.compact = false;
-                    // A step that changed nothing was the last one.
+                    // Compaction continues until a step changes nothing.
                     let wants_flush = result.as_ref().is_ok_and(|step| step.wants_flush);
                     self.wanted.flush |= wants_flush;
                     self.wanted.compaction |= self.judge(result.map(|step| step.is_changed))?;
                 }
                 WorkResult::Reopened(result) => {
                     (self.busy.flush, self.busy.compact) = (false, false);
-                    // A living view keeps the tree open. The flush need not wait for that: files of
-                    // a failed flush have other names than those of the next one, or are written
-                    // again before any manifest names them.
+                    // A live view prevents reopening the tree. The next flush need not wait for the
+                    // reopening: files of a failed flush have other names than those of the next
+                    // one, or are written again before any manifest names them.
                     self.wanted.reopening =
                         if result? { ReopenState::No } else { ReopenState::Later };
                 }

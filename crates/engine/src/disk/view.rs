@@ -133,8 +133,8 @@ impl Reader for DiskView {
     }
 
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
-        // Counting needs no values, unless the ranges are remembered: a later read of them needs
-        // their values.
+        // Counting needs no values, unless this view saves the scanned ranges for the next batch,
+        // which may read their values.
         let pin = if self.ranges.is_some() { self.pin.clone() } else { self.pin.without_values() };
         count_visited(step, |visitor| self.visit_either(&pin, Direction::Up, (from, to), visitor))
     }

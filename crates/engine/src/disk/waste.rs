@@ -24,8 +24,8 @@ pub(super) enum LoadLevel {
     Rest,
 }
 
-/// Merging all tables must free at least the live bytes divided by this: one half while busy, a
-/// quarter while idle.
+/// Merging all tables must free at least the live bytes divided by these numbers: half of the live
+/// bytes while the engine is busy, and a quarter while it is idle.
 const BUSY_PART: u64 = 2;
 const REST_PART: u64 = 4;
 /// The minimum garbage that justifies a merge while busy. The first limit is for trees that consist

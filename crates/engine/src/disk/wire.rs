@@ -8,9 +8,10 @@
 //! ```
 //!
 //! The tree takes keys of up to 65,535 bytes, but a user's key alone may have 65,536. So the end of
-//! a long key is replaced by its digest. Long keys still sort right: after their common head comes
-//! a zero byte, so they follow the key that is the head itself and precede any other. Among keys
-//! with the same head, the order is that of the digests, so these are read together and sorted.
+//! a long key is replaced by its digest. The first 60,000 bytes are the key's *head*. A zero byte
+//! follows the head, so a long key sorts after the key that equals its head, and before every key
+//! with a higher head. Long keys with the same head are stored in the order of their digests, so a
+//! scan reads them together and sorts them.
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};

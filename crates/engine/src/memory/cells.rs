@@ -28,7 +28,8 @@ const TOMBSTONE: u8 = 0x80;
 
 const _: () = assert!(CELL_VALUE_BYTES_MAX < TOMBSTONE as usize);
 
-/// Invariant: the cells are sorted by key, and `starts[len]` is the length of `bytes`.
+/// A leaf's records in one buffer. A *cell* is one record's key suffix and inline value. Invariant:
+/// the cells are sorted by key, and `starts[len]` is the length of `bytes`.
 #[derive(Debug)]
 pub(super) struct PackedRecords {
     bytes: Vec<u8>,
@@ -332,7 +333,8 @@ impl PackedRecords {
         self.starts[0] = offset(kept);
     }
 
-    /// A copy of some cells, with the longest prefix that they allow.
+    /// Returns a copy of the cells at the indexes `places`, with the longest prefix that their keys
+    /// share.
     fn part(&self, places: Range<usize>) -> Self {
         let mut part = Self::new();
         if places.is_empty() {

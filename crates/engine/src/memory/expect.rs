@@ -19,7 +19,8 @@ use super::sizes::LEAF_MAX;
 
 /// The number of concurrent lookups, which is about as many as a core can have cache misses.
 const WIDTH: usize = 16;
-/// Long runs of cache lines are prefetched this many lookups before they are used.
+/// Queued memory regions, which span many cache lines, are prefetched this many lookups before they
+/// are used.
 const LEAD: usize = 3;
 
 /// The state of one lookup in progress.
@@ -114,8 +115,8 @@ pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &PathCac
     (0..LEAD).for_each(|_| queue.step());
 }
 
-/// Prefetches the leaves that a single [`super::visit::nth`] will count, after the one at the end
-/// of `path`.
+/// Prefetches the leaves whose records a call of [`super::visit::nth`] will count to skip `before`
+/// records. These leaves follow the leaf at the end of `path`.
 pub(super) fn expect_counted(root: &Node, mut path: Path, before: usize) {
     let (mut node, mut parent) = (root, None);
     while let Node::Inner(inner) = node {

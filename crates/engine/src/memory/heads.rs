@@ -24,11 +24,12 @@ const BLOCK: usize = 8;
 /// The number of blocks in a full node.
 const BLOCKS: usize = INNER_MAX / BLOCK;
 
-/// The nesting limit for runs: one level each for the record space, the database, and two common
-/// prefixes of user keys.
+/// The nesting limit for runs (sequences of separators with equal heads, which get a second level
+/// of heads): one level each for the record space, the database, and two common prefixes of user
+/// keys.
 const RUNS_NESTED: usize = 4;
 
-/// Resident bytes of the heads: the lines, and what is lost by aligning them.
+/// Resident bytes of a node's heads: their blocks, and the padding that aligns the blocks.
 pub(super) const HEADS_BYTES: usize = size_of::<PrefixBlocks>() + align_of::<PrefixBlocks>();
 
 const _: () = assert!(INNER_MAX.is_multiple_of(BLOCK), "the last block's top stands for itself");
@@ -127,7 +128,8 @@ impl KeyPrefixes {
                 run.end = end;
                 run.heads.insert_within(equal, at - start, depth + 1);
             }
-            // The run remains the longest, but may have moved.
+            // The existing run of equal heads remains the longest, but the new separator may have
+            // shifted it by one.
             Some(run) if equal.len() < run.end - run.start => {
                 let shift = usize::from(new < run.head);
                 run.start += shift;
@@ -213,7 +215,8 @@ impl KeyPrefixes {
         }
     }
 
-    /// Compares the beginning of `probe` with common bytes that are longer than a [`CommonPrefix`].
+    /// Compares the beginning of `probe` with the separators' common prefix, if that prefix is too
+    /// long for a [`CommonPrefix`]. Otherwise returns `Equal`.
     #[inline]
     fn compare_long(&self, separators: &[Key], probe: &SearchKey<'_>) -> Ordering {
         if self.common <= INLINE_BYTES_MAX {
@@ -317,8 +320,9 @@ impl CommonPrefix {
         Self { words: words_padded(bytes), mask: words_padded(mask) }
     }
 
-    /// Compares the first bytes of `probe` with the beginning. A probe that ends within it counts
-    /// as equal if only zeros follow: its head is then zero, and whole keys are compared.
+    /// Compares the first bytes of `probe` with this prefix. A probe that is shorter than the
+    /// prefix counts as equal if the rest of the prefix is zeros. The probe's head is then zero,
+    /// and the search compares whole keys.
     #[inline]
     fn compare(&self, probe: &SearchKey<'_>) -> Ordering {
         let (&[a, b, c, d], mask) = (probe.words(), &self.mask);

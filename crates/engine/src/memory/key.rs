@@ -26,7 +26,7 @@ pub(super) enum Key {
     Heap { beginning: [u8; BEGINNING_BYTES], bytes: Box<[u8]> },
 }
 
-/// As many bytes of the beginning as fit beside the pointer.
+/// How many leading bytes of a long key are stored inline: as many as fit beside the pointer.
 const BEGINNING_BYTES: usize = 15;
 
 impl Key {
@@ -159,7 +159,7 @@ impl<'a> SearchKey<'a> {
                 compare_words(self.words, words(bytes)).then_with(by_length)
             }
             Key::Heap { beginning, bytes } => {
-                // Two overlapping numbers, as in `words`.
+                // Compare the 15 inline bytes as two overlapping 8-byte integers, as in `words`.
                 let last = BEGINNING_BYTES - 8;
                 let ours = [self.head(0), self.head(last)];
                 let theirs = [head(beginning, 0), head(beginning, last)];
@@ -206,7 +206,8 @@ fn eights(bytes: &[u8]) -> [u64; 4] {
     let eight = |nth: usize| chunks.get(nth).map_or(0, |chunk| u64::from_be_bytes(*chunk));
     let mut eights = [eight(0), eight(1), eight(2), eight(3)];
     if let (Some(eight), false) = (eights.get_mut(chunks.len()), rest.is_empty()) {
-        // The last eight bytes, without those that are already in the number before.
+        // Load the key's last eight bytes. The shift then drops the bytes that the previous integer
+        // already holds.
         let last = match bytes.last_chunk() {
             Some(last) => u64::from_be_bytes(*last),
             None => rest.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)),

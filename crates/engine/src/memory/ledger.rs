@@ -22,7 +22,8 @@ pub(super) struct TreeCounters {
     pub(super) leaves: u64,
     /// The number of inner nodes.
     pub(super) inners: u64,
-    /// The cells of leaves, and [`key_bytes`] of separators.
+    /// The allocated bytes of the leaves' keys and inline values, plus the [`key_bytes`] of
+    /// separators.
     pub(super) key_bytes: u64,
     /// The sum of [`Value::resident_bytes`] over all separately allocated values.
     pub(super) value_bytes: u64,
@@ -44,7 +45,7 @@ impl TreeCounters {
         self.value_bytes -= apart.map_or(0, Value::resident_bytes);
     }
 
-    /// Counts a change of the capacity of cells.
+    /// Counts a change in the capacity of a leaf's buffer for keys and inline values.
     #[inline]
     pub(super) fn cells_resized(&mut self, old_bytes: usize, new_bytes: usize) {
         self.key_bytes = self.key_bytes + new_bytes as u64 - old_bytes as u64;

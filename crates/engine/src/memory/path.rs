@@ -18,10 +18,10 @@ const LEVELS_MAX: u32 = 7;
 /// The number of cached paths. It is large enough that keys prefetched together rarely collide.
 const PATHS: usize = 1024;
 /// How many paths are remembered while a tree has few records. The table starts small because each
-/// trial creates such a tree.
+/// trial execution (dry run) creates a small tree for its writes.
 const FIRST_PATHS: usize = 32;
 const FEW_RECORDS: u64 = 64;
-/// Keys that agree in this many bytes are of one run: records of one kind in one collection.
+/// Keys that share this many leading bytes form a *run*: the records of one kind in one collection.
 const RUN_BYTES: usize = 10;
 
 /// The child index at each level from the root down, followed by the record's index in its leaf.

@@ -17,8 +17,8 @@ use triomphe::UniqueArc;
 use super::ledger::TreeCounters;
 use super::node::{Node, SharedNode};
 
-/// A value of this length counts as a step of its own, and so does each further part of this
-/// length: the allocator returns large buffers to the kernel page by page.
+/// Freeing a value costs one more step of the budget for each this many bytes, because the
+/// allocator returns large buffers to the kernel page by page.
 const STEP_BYTES: usize = 16 * 1024;
 
 /// Steps of [`ReclaimQueue::finish`] between two calls of [`settle_allocator`].
@@ -43,8 +43,9 @@ struct Shared {
     /// Nodes outside of any live tree that a view or the queue holds, and their bytes.
     nodes: AtomicU64,
     node_bytes: AtomicU64,
-    /// Bytes of values that only such nodes hold. An estimate until the last such node is gone: a
-    /// value that a pending reply holds too may be counted or missed.
+    /// Bytes of values that only nodes outside of the live trees hold. This is an estimate until
+    /// the last of those nodes is freed: a value that a pending reply holds too may be counted or
+    /// missed.
     value_bytes: AtomicI64,
 }
 
@@ -133,7 +134,8 @@ impl ReclaimQueue {
         !ownerless.is_empty()
     }
 
-    /// Frees one thing from the top of the stack, and returns how many steps it cost.
+    /// Frees one child, value or emptied node from the top of the stack, and returns how many steps
+    /// of the budget that cost.
     fn step(&self, stack: &mut Vec<Node>) -> usize {
         match stack.last_mut() {
             None => return 0,

@@ -237,7 +237,7 @@ impl Tree {
         }
     }
 
-    /// Removes `count` records of a leaf, from the end of `path` on.
+    /// Removes `count` adjacent records of one leaf, starting with the record that `path` leads to.
     fn remove_run(&mut self, path: Path, count: usize) {
         remove_below(&mut self.root, path, count, &mut self.books);
         // An inner root with a single child is replaced by that child.
@@ -287,7 +287,7 @@ pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<FoundValue<'a>> {
     Some(leaf.value(leaf.find(&probe)?))
 }
 
-/// Where a visit from `key` begins below `root`.
+/// Returns the position at which a scan from `key` begins in the tree `root`.
 pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> ScanStart<'k> {
     (key, search(root, &SearchKey::new(key)).path)
 }
@@ -440,8 +440,8 @@ fn insert_below(
     }
 }
 
-/// Removes `count` records from the end of `path` on; true when `node` has too few children or
-/// records afterwards.
+/// Removes `count` adjacent records, starting with the record that `path` leads to. Returns true if
+/// `node` has too few children or records afterwards.
 fn remove_below(
     node: &mut SharedNode,
     mut path: Path,

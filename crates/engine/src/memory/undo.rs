@@ -15,7 +15,7 @@ const KEPT_BYTES_MAX: usize = 1024 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct UndoLog {
     is_on: bool,
-    /// The key of each step, followed by the bytes that the step has replaced.
+    /// For each change in `steps`: the changed key, followed by the bytes that the change replaced.
     bytes: Vec<u8>,
     steps: Vec<UndoEntry>,
 }

@@ -77,7 +77,7 @@ fn nth_below<'a>(
     let first = from.next_place();
     match node {
         Node::Inner(inner) => (first..inner.len()).find_map(|place| {
-            // The children after the first one are counted from their beginning.
+            // `take` resets `from`, so later children are counted from their first record.
             let (leaf, at, path) =
                 nth_below(inner.child(place), std::mem::take(&mut from), before)?;
             Some((leaf, at, path.below(place)))

@@ -20,7 +20,7 @@ use crate::work::FetchResult;
 #[derive(Debug)]
 pub struct MirrorEngine<A, B> {
     both: MirrorReader<A, B>,
-    /// Keys whose last put was marked.
+    /// The keys whose last put was followed by `mark_plain`.
     plain: BTreeSet<Vec<u8>>,
 }
 

@@ -91,7 +91,7 @@ pub fn check_reopen(open: OpenFn<'_>, reopen: ReopenFn<'_>) {
             let at = usize::try_from(found).expect("a small number");
             let state = states.get(at).expect("a batch that was written");
             assert_same(engine.as_ref(), state, &|| format!("seed {seed}, reopened at {found}"));
-            // Continue from what is left.
+            // The model can continue only if the crash has lost no batch.
             if found < applied {
                 break;
             }
@@ -124,7 +124,8 @@ pub fn the_engine_sees_its_open_batch_at_once(open: OpenFn<'_>) {
     assert_eq!(get(engine.as_ref(), b"k"), Some(Bytes::from_static(b"3")));
 }
 
-/// A search reads the fields of a hash while it visits the hash's key.
+/// A visitor may call `get`. For example, a search reads the fields of a hash while it visits the
+/// hash's key.
 pub fn a_visitor_can_get_other_records(open: OpenFn<'_>) {
     let mut engine = open();
     for number in 0..=u8::MAX {
@@ -202,8 +203,8 @@ pub fn a_visit_ends_where_the_visitor_says(open: OpenFn<'_>) {
     }
 }
 
-/// [`Reader::count`], [`Reader::sum`] and skips in both directions keep to their bounds, and the
-/// error of a step ends a count or a sum.
+/// [`Reader::count`], [`Reader::sum`], `nth` and `nth_back` respect their bounds, and an error from
+/// the `step` callback ends a count or a sum.
 pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: OpenFn<'_>) {
     let mut engine = open();
     let key = |number: u64| number.to_be_bytes();

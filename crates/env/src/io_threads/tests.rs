@@ -10,7 +10,8 @@ use crate::{Env, real};
 
 type Pair = (Box<dyn Stream>, Box<dyn Stream>);
 
-/// Runs `test` with the threads, and the two ends of a connection: the server's is on a thread.
+/// Runs `test` with a pool of I/O threads and both ends of a connection. The server's end has been
+/// moved to an I/O thread.
 fn with_connection<F: Future<Output = ()>>(test: impl FnOnce(Env, IoThreads, Pair) -> F) {
     real::run(async {
         let env = real::env();

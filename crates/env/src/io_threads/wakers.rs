@@ -38,7 +38,8 @@ impl WakerChannel {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wakes a task of the other thread, if one sleeps.
+    /// Queues `waker`, if there is one, so that its task on the other thread is woken with the next
+    /// batch.
     pub(super) fn wake(&self, waker: Option<Waker>) {
         let Some(waker) = waker else { return };
         let mut state = self.state();
@@ -52,7 +53,7 @@ impl WakerChannel {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// Ends both tasks. Later wakers are woken one by one.
+    /// Ends the channel's sending and receiving tasks. Later wakers are woken one by one.
     pub(super) fn close(&self) {
         let closed = State { is_closed: true, ..State::default() };
         let State { gathered, sender, receiver, .. } =

@@ -119,7 +119,8 @@ impl<P: Platform> DiskFile for RealFile<P> {
         self.fill_past_the_cache(range.start, range.end)
     }
 
-    /// Reserved blocks that were never written stay with this file when it is copied.
+    /// Writes no zeros if it can avoid that. A copy of the file, such as a reflink, does not share
+    /// reserved blocks that were never written, so truncating this file still frees them.
     fn reserve(&self, len: u64) -> io::Result<()> {
         let old = self.len()?;
         match P::reserve(&self.file, len) {
@@ -304,8 +305,9 @@ impl<P: Platform> Disk for RealDisk<P> {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let parent = parent(dir);
         if dir.is_dir() {
-            // The process that created the directory may have ended before it was durable. If we
-            // may not read the parent, we have not created anything in it.
+            // The process that created the directory may have exited before syncing the parent, so
+            // sync it here. If this user may not read the parent, no node has created the
+            // directory, and no sync is needed.
             return match sync_directory(&parent) {
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
                 result => result,

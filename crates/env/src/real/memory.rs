@@ -6,8 +6,8 @@ use std::path::{Component, Path, PathBuf};
 /// Used when the memory size can't be found out.
 const FALLBACK_BYTES: u64 = 2 << 30;
 
-/// The default memory limit of a node. The last quarter is left for the end of the log,
-/// connections, snapshots and the allocator.
+/// Returns the default memory limit of a node: three quarters of the available memory. The last
+/// quarter is left for the newest log entries, connections, snapshots and the allocator.
 pub fn default_limit() -> u64 {
     available(Path::new("/")).map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
 }

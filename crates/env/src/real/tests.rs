@@ -263,7 +263,8 @@ fn submitting_to_a_worker_thread_panics_after_a_job_has_panicked() {
         panic!("on purpose");
     }));
     assert!(logged.recv().is_err());
-    // The queue closes shortly after the job's own values are dropped.
+    // The worker's queue closes shortly after the panic has dropped `log`, so submit jobs until
+    // `submit` panics.
     for _ in 0..1_000_000 {
         lane.submit(Box::new(|| {}));
         std::thread::yield_now();

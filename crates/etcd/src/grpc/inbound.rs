@@ -159,7 +159,8 @@ mod tests {
         [&[a, b, c, kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// Frames whose headers have `authority`, and frames that only seem to have one.
+    /// Returns HEADERS frames whose `:authority` is `authority`, mixed with frames whose bytes only
+    /// resemble that header.
     fn frames(authority: &[u8]) -> Vec<u8> {
         let headers = |name: &[u8]| [b"\x20\x83\x44\x02/a\0\x01n\x01v", name, authority].concat();
         let others = b"\x41\x03a/b";

@@ -53,8 +53,8 @@ impl<'a> RequestReader<'a> {
         let awaits_client = received.is_pending() && !self.awaits_memory();
         self.set_incomplete(if awaits_client { self.charge.bytes() } else { 0 });
         if received.is_ready() && self.method.is_long_lived() && self.charge.is_overdrawn() {
-            // Release the pool's overdraft, so that other requests need not wait for this long
-            // call.
+            // Release the overdraft (the buffer pool's permission for one request to exceed its
+            // limit), so that other requests need not wait for this long call.
             self.charge = self.charge.account().charge(self.charge.bytes());
         }
         received
@@ -89,8 +89,10 @@ impl<'a> RequestReader<'a> {
     /// Charges the next message. An oversized message needs no memory, because it is refused.
     fn poll_memory(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<()> {
         let length = self.deframer.announced().filter(|length| *length <= bytes_max).unwrap_or(0);
-        // A stream of requests stops polling while its client is slow, and must not be given the
-        // overdraft then. Waiting would save nothing, because its messages fit into one window.
+        // A method with a stream of requests does not wait for memory. It stops polling while its
+        // client is slow, and would then block others if it got the pool's overdraft (the
+        // permission to exceed the limit). Waiting would save nothing, because its messages fit
+        // into one flow control window.
         if length > SMALL_BYTES_MAX && !self.method.has_many_requests() {
             ready!(self.charge.poll_grow(cx, length));
         }

@@ -93,7 +93,7 @@ async fn begin<'a>(
     }
 }
 
-/// Up to eight digits, and a unit.
+/// Parses a `grpc-timeout` header, which has up to eight digits and a unit.
 fn timeout(value: &HeaderValue) -> Option<Duration> {
     let (unit, digits) = value.as_bytes().split_last().filter(|(_, digits)| digits.len() <= 8)?;
     let number: u64 = str::from_utf8(digits).ok()?.parse().ok()?;
@@ -121,7 +121,7 @@ fn end_at_once(respond: &mut SendResponse<QueuedResponse>, result: &Result<(), S
     drop(respond.send_response(head, true));
 }
 
-/// Answers a request of HTTP/2 that is not gRPC. No browser can send one that is, so gRPC needs no
+/// Rejects an HTTP/2 request that is not gRPC. No browser can send a gRPC request, so gRPC needs no
 /// check of `Host` or `Origin`.
 fn refuse_other(peer: &ClientConnection, respond: &mut SendResponse<QueuedResponse>) {
     let text =
@@ -142,7 +142,8 @@ struct Stream<'a> {
     responses: RefCell<ResponseSender>,
 }
 
-/// The headers go with the first response. A call that fails before it has only trailers.
+/// The sending side of a call. The response headers are sent with the first response message, so a
+/// call that fails before that message sends only trailers.
 enum ResponseSender {
     Unbegun(SendResponse<QueuedResponse>),
     Begun(SendStream<QueuedResponse>),
@@ -183,7 +184,8 @@ impl CallTransport for Stream<'_> {
 
     fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if let ResponseSender::Begun(body) = &mut *self.responses.borrow_mut() {
-            // What is reserved is taken from the window that all streams of the connection share.
+            // Reserve only one byte, because reserved capacity is taken from the flow control
+            // window that all streams of the connection share.
             body.reserve_capacity(1);
             while body.capacity() == 0 {
                 ready!(body.poll_capacity(cx)).ok_or(Status::CANCELLED)?.map_err(cancelled)?;

@@ -27,8 +27,8 @@ fn record(action: &str, name: &str) -> Record {
     Record::new(Category::Users, action).on([name])
 }
 
-/// Issues a token. This needs no leader, because the login is confirmed by the first call that
-/// does.
+/// Issues a token. This needs no leader: the first later call that needs a leader checks the login
+/// again, after a read barrier.
 pub(super) async fn authenticate(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let AuthenticateRequest { name, password } = call.request(wire).await?;
     let server = &call.server;

@@ -51,7 +51,7 @@ pub(super) async fn campaign(call: &Call, wire: &dyn CallTransport) -> Result<()
     call.send(wire, &CampaignResponse { header: Some(call.server.header(revision)), leader })
 }
 
-/// Waits for a lock. Also returns its lease.
+/// Waits for a lock, and returns it with the ID of its lease. Grants a lease if `lease` is 0.
 async fn acquire(
     call: &Call,
     name: Bytes,

@@ -20,7 +20,8 @@ pub(super) async fn range(call: &Call, wire: &dyn CallTransport) -> Result<(), S
 }
 
 /// Returns the consistency for a request with these operations, where `None` is an operation that
-/// is not a range. A request with only conditions is linearizable, because it can't ask for less.
+/// is not a range. A request with only conditions is linearizable, because only a range can ask for
+/// a serializable read.
 fn consistency_of(call: &Call, ranges: &[Option<&RangeRequest>]) -> Consistency {
     // A lagging node must not report a committed revision as a future revision.
     let is_local = |it: &RangeRequest| it.serializable && it.revision <= call.server.revision();

@@ -87,10 +87,11 @@ async fn begin(call: &Call) -> Result<Backup, Status> {
 }
 
 /// Fails unless the cluster contains only versioned keys and their users. A backup includes all
-/// data, but the role `root` may read only those.
+/// data, but the role `root` may read only the versioned keys and their users.
 async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(), Status> {
     let server = &call.server;
-    // Order matters: read these first, before anything is applied after the backup's frozen state.
+    // Order matters: read the status and the users before any `await`, so that they reflect no
+    // entry that was applied after the backup's snapshot was taken.
     let (status, users) = (server.api.status(), server.api.roster().users());
     let mut records = users.iter().filter_map(|known| users.record(&known.name));
     let has_others = records.any(|known| !known.user.has_only_versioned_keys());

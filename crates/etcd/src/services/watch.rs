@@ -47,7 +47,8 @@ pub(super) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), S
         let (id, revision, events) = poll_fn(|cx| watchers.poll_events(cx)).await?;
         let weight = events.iter().map(|event| event.weight()).sum();
         let reserved = reserve(call, weight).await;
-        // The node ends a stream if its permissions change, but not if its password does.
+        // Check the login again: the node ends a stream if the user's permissions change, but not
+        // if the user's password does.
         call.check(None).map_err(resumable)?;
         let response = watchers.response(id, revision);
         let bytes_max = if watchers.fragmented.contains(&id) { FRAGMENT_BYTES } else { usize::MAX };
@@ -101,7 +102,7 @@ enum PendingReply {
     Cancel(WatchId),
 }
 
-/// A watcher's ID, the revision up to which the events bring it, and the events.
+/// A watcher's ID, the revision up to which its events are complete, and the events.
 type EventBatch = (WatchId, i64, Vec<Arc<versioned::Event>>);
 
 impl Watchers<'_> {

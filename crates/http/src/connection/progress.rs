@@ -85,8 +85,8 @@ impl ActivityCounters {
         self.lingers.load(Ordering::Relaxed)
     }
 
-    /// The client may be sending bytes that nobody will read: a body, or the rest of a refused
-    /// head.
+    /// True if the client may be sending bytes that nobody will read: a refused body, or the rest
+    /// of a refused request head.
     fn has_unread(&self) -> bool {
         self.refused_body.load(Ordering::Relaxed) || self.in_head.load(Ordering::Relaxed)
     }
@@ -186,8 +186,8 @@ impl AsyncRead for CountingStream {
         let read = match self.ahead.take_if(|_| buffer.remaining() > 0) {
             Some(byte) => {
                 buffer.put_slice(&[byte]);
-                // Read more now. Otherwise the next check would take the next byte, and a whole
-                // body would arrive one byte at a time.
+                // Read more now. Otherwise `check_client` would consume the next byte again, and a
+                // whole body would arrive one byte at a time.
                 if buffer.remaining() > 0 {
                     let _more = Pin::new(&mut self.stream).poll_read(cx, buffer)?;
                 }

@@ -24,8 +24,8 @@ pub(super) fn check(headers: &HeaderMap, authority: Option<&Authority>) -> Resul
     Ok(())
 }
 
-/// Checks only `Sec-Fetch-Site`, for reads. A read has an `Origin` only if the browser hides its
-/// response from the page anyway.
+/// Checks only `Sec-Fetch-Site`, for reads. `Origin` needs no check: a browser sends it with a
+/// cross-site read only if it hides the response from the page anyway.
 ///
 /// # Errors
 /// The browser says that the request comes from a page of another site.

@@ -23,7 +23,8 @@ pub(super) async fn page(
     let mut after = after.map(Bytes::copy_from_slice);
     let mut page = Page::default();
     while let Some(range) = ranges.iter().find(|range| !is_passed(range, after.as_deref())) {
-        // After a common prefix, the node itself skips the ranges that the prefix includes.
+        // If the cursor is a common prefix (it ends with the separator), do not advance it: the
+        // node itself skips all keys under that prefix.
         if !after.as_ref().is_some_and(|after| is_common_prefix(after, listing.separator)) {
             after = after.max(just_before(range, listing.separator));
         }
@@ -39,7 +40,8 @@ pub(super) async fn page(
             return Ok(first_names(page, listing.limit));
         }
         let Some(next) = found.next else { break };
-        // A search ends a page after a fixed amount of work, which a readable cursor preserves.
+        // The node ends a page early after a fixed amount of work. End this page there too, but
+        // only if the caller may read the key that the cursor names.
         if is_cut_short && readable.contains(&next.0) {
             page.next = Some(next);
             break;
@@ -49,7 +51,8 @@ pub(super) async fn page(
     Ok(page)
 }
 
-/// Returns true if `listing` contains a readable key. Its prefix is that of a listed key.
+/// Returns true if the caller may read any key that matches `listing`. At least one key is known to
+/// begin with `listing.prefix`.
 async fn has_key(
     client: &Client,
     listing: ListOptions<'_>,
@@ -85,7 +88,8 @@ fn just_before(range: &[u8], separator: &[u8]) -> Option<Bytes> {
     (!is_common_prefix(&cursor, separator)).then(|| cursor.into())
 }
 
-/// Returns true if the node may continue after all keys that begin with `cursor`.
+/// Returns true if `cursor` ends with the separator. The node may then treat it as a common prefix,
+/// and skip all keys that begin with it.
 fn is_common_prefix(cursor: &[u8], separator: &[u8]) -> bool {
     !separator.is_empty() && cursor.ends_with(separator)
 }

@@ -1,4 +1,5 @@
-//! Starts a watch on every member, and collects the summaries afterwards.
+//! Starts recording client traffic (a *watch*) on every member, and collects the summaries
+//! afterwards.
 //!
 //! The messages are [forwarded](crate::server::relay) HTTP requests, so each member checks the
 //! user's permissions itself.
@@ -32,7 +33,8 @@ use crate::{answer, json, query, rights};
 pub(super) const PATH: &str = "/v1/cluster/shards/plan/node";
 /// How long a node waits for an overdue [`Message::Finish`], in case the coordinator has failed.
 const GRACE: Duration = Duration::from_secs(60);
-/// The number of concurrent messages. All watches together stay within the limit of the relay.
+/// The maximum number of members that are sent a message concurrently. All traffic recordings
+/// together thus stay within the node's limit on forwarded requests.
 const CONCURRENT_MAX: usize = 8;
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -91,7 +93,8 @@ pub(super) async fn serve(
     answer::json(&client, &execute(&client, &message)?)
 }
 
-/// Executes `message` on this node. The summary of a watch that has just started is empty.
+/// Executes `message` on this node, and returns the summary of the recorded traffic. The summary is
+/// empty for a message that starts the recording.
 fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
     let visibility = authorize(client)?;
     match *message {
@@ -178,8 +181,8 @@ impl Broadcast {
     }
 }
 
-/// Watches the members in `status`, with the credentials in `head`. The work has its own task, so
-/// that the members stop watching as soon as the receiver is dropped.
+/// Records the traffic of the members in `status`, with the credentials in `head`. The work has its
+/// own task, so that the members stop recording as soon as the receiver is dropped.
 pub(super) fn watch(
     client: &Arc<Client>,
     mut head: Parts,
@@ -210,7 +213,8 @@ pub(super) fn watch(
     env.tasks.spawn(Box::pin(async move {
         start.send_to_all(&names, &mut watched).await;
         names.retain(|name| !watched.unwatched.contains_key(name));
-        // An incomplete watch proves nothing, so the user need not wait for its end.
+        // If a member could not start recording, the result proves nothing, so do not make the user
+        // wait for the full duration.
         if watched.unwatched.is_empty() {
             sleep_while_open(clock.sleep(duration), &mut sender).await;
         }

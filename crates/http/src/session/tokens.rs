@@ -17,9 +17,9 @@ const FORWARDING_KEY: &[u8] = b"quorate forwarded session 1";
 
 /// A request's unverified claim to a session. It has no `Debug`, so that it is never logged.
 pub(crate) enum UnverifiedToken {
-    /// A request of the page.
+    /// A request that the dashboard's script sends, with the token in a header.
     Page { token: Vec<u8>, cookie: Vec<u8> },
-    /// The download of a backup, which cannot have a header.
+    /// The download of a backup. A page cannot add a header to a download, so the URL has a ticket.
     Ticket { ticket: Vec<u8>, cookie: Vec<u8> },
     /// A request that another member has verified and forwarded.
     Forwarded { token: Vec<u8> },

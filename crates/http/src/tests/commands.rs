@@ -25,7 +25,7 @@ fn answer(body: &Value, replies: &str) -> TestResponse {
     Fixture::with(FakeNode::new(), options).talk(async |mut stream| {
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut pipe = opened.recv().await.unwrap();
-        // The Redis front-end waits for memory, too.
+        // Wait for buffer pool memory for the commands, as the real Redis front-end does.
         buffers.account().charge(0).grow(body.len()).await;
         pipe.write_all(replies.as_bytes()).await.unwrap();
         drop(pipe);

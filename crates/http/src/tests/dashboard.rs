@@ -56,8 +56,8 @@ fn every_file_of_the_page_is_served() {
     }
 }
 
-/// Returns the script that shows `content` and a text from the code that does so, or `None` if the
-/// dashboard must report the content as omitted.
+/// Returns the dashboard script that displays `content`, and a code snippet that the script must
+/// contain. Returns `None` if the dashboard must report the content as omitted.
 fn script_that_shows(content: Content) -> Option<(&'static str, &'static str)> {
     Some(match content {
         Content::Keys(Kind::String) => ("keys/key.js", "readString("),

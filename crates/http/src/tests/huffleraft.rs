@@ -45,15 +45,15 @@ fn keys_are_percent_decoded_and_binary_values_conflict() {
 #[test]
 fn routes_of_the_other_http_apis_take_precedence_over_huffleraft_store_names() {
     let mut world = Fixture::new();
-    // raft-kv-example's keys named "key" and "join".
+    // raft-kv-example's API serves these paths, as the keys named "key" and "join".
     let echoed = world.post("POST /keys/key", r#"{"value":"v"}"#);
     assert_eq!(echoed.exact(), (200, r#"{"value":"v"}"#));
     assert_eq!(world.get("GET /keys/join").exact(), (200, r#"{"value":""}"#));
-    // raft-kv-example's join, which has an "address".
+    // raft-kv-example's API serves this path, and requires "address" instead of "addr".
     world.post("POST /cluster/join", r#"{"addr":"a:1"}"#).problem(400, "bad-request");
-    // hraftd's key named "join" has no POST.
+    // hraftd's API serves this path as the key named "join", and does not allow POST.
     world.post("POST /key/join", r#"{"addr":"a:1"}"#).problem(405, "method-not-allowed");
-    // Paths of our own interface.
+    // Paths under `/v1` belong to Quorate's own API.
     world.post("POST /v1/key", r#"{"key":"k","val":"v"}"#).problem(405, "method-not-allowed");
     world.post("POST /v1/join", r#"{"addr":"a:1"}"#).problem(404, "no-such-path");
 }

@@ -22,7 +22,7 @@ pub(super) struct FakeNode {
     pub(super) failure: Option<Error>,
     /// If set, the answer to every command.
     pub(super) reply: Option<Reply>,
-    /// If set, the answer to every administrator's request.
+    /// If set, every administrative request is refused with this reason.
     pub(super) refusal: Option<&'static str>,
     /// Drops requests without an answer, like a thread that ends.
     pub(super) dies: bool,

@@ -87,7 +87,8 @@ pub(super) async fn acquire(
         None => None,
         Some(text) => Some(duration::from(Duration::ZERO, "wait", text)?),
     };
-    // Otherwise a missing watch permission would surface only when the lock is contended.
+    // Check the permission to watch the lock's keys now. Otherwise a missing permission would
+    // surface only when the lock is contended.
     client.may_execute(&Changes { range: lock::contenders(&name), ..Changes::default() })?;
     let mut held = body::read(&client, body, limits::VALUE_BYTES_MAX).await?;
     held.release_overdraft();

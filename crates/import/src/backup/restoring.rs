@@ -130,7 +130,8 @@ fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
 /// Watches `key`, and returns whether it exists. The next block runs only if the key is unchanged.
 fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
     connection.demand(&["SELECT", db])?;
-    // The key begins with the prefix of its namespace, which can contain any bytes.
+    // Use `call`, which accepts binary arguments, because the key begins with the prefix of its
+    // namespace, which can contain any bytes.
     if let Value::Error(why) = connection.call(&[b"WATCH", key])? {
         return Err(StepError::Failed(format!("{} refuses WATCH: {why}", connection.addr)));
     }
@@ -171,7 +172,7 @@ impl RestoreSink {
             target.retry(|connection| end(connection, run))?;
         }
         let run = random_step();
-        // With `merges`, the --restart of another import removes no key.
+        // Set `merges`, so that a later import with --restart does not remove the cluster's keys.
         let record = ProgressRecord {
             run,
             source: SOURCE.to_owned(),
@@ -181,7 +182,8 @@ impl RestoreSink {
         let root = Checkpoint::begin(&mut target, routes.root(), record, false)?;
         Ok(Self {
             checkpoints: Checkpoints::of(&mut target, root, false)?,
-            // Order matters: the steps above have given the log a current timestamp.
+            // Order matters: read the cluster's clock after the `IMPORT STEP` writes above, which
+            // have given the log a current timestamp.
             clock: ClusterClock::of(&mut target)?,
             target,
             replaces: mode == RestoreMode::Merge,
@@ -270,7 +272,8 @@ impl RestoreSink {
     }
 
     /// Counts a key's outcome from the reply to the command that wrote it. A lost reply counts as
-    /// restored, because the key was to be written when it was checked just before its block ran.
+    /// restored, because the check just before the transaction found that the key should be
+    /// written.
     fn count(&mut self, name: &[u8], reply: Option<&Value>) {
         match reply {
             Some(Value::Nil | Value::Int(0)) => self.left.add(key_name(self.db, name)),

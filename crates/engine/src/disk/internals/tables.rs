@@ -24,7 +24,7 @@ use super::separated::ValueFiles;
 
 /// How many filters get the quick two-bit check together, before any is checked in full.
 const ASKED_FIRST: usize = 64;
-// Each filter has one bit in a word.
+// The quick check stores its result for each filter as one bit of a `u64`.
 const _: () = assert!(ASKED_FIRST <= u64::BITS as usize);
 
 pub(in crate::disk) struct Tables {

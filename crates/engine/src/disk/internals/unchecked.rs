@@ -50,7 +50,7 @@ fn read<const N: usize>(file: &File, at: u64, len: u64) -> io::Result<Option<[u8
 struct FileToc {
     file: File,
     len: u64,
-    /// Where the first section is listed.
+    /// The file offset of the first section's entry in the table of contents.
     first: u64,
     count: u32,
 }
@@ -72,7 +72,8 @@ impl FileToc {
         Ok(Some(Self { file, len, first: at + 8, count: u32::from_le_bytes(count) }))
     }
 
-    /// False if the count of value files does not fit the length of its section.
+    /// Returns false if the table's `linked_blob_files` section contains a count of value files
+    /// that does not match the section's length.
     fn has_right_links(&self) -> io::Result<bool> {
         let (file, len, mut at) = (&self.file, self.len, self.first);
         let word = |at| Ok::<_, io::Error>(read(file, at, len)?.map_or(0, u64::from_le_bytes));

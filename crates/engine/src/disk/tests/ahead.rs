@@ -27,7 +27,7 @@ fn a_memory_only_read_is_deferred_until_the_record_is_prefetched() {
     assert_eq!(resident(&*engine, key).unwrap().as_ref(), Some(value));
     assert_eq!(resident(&*engine, b"absent").unwrap(), None);
     assert!(engine.background_mut().unwrap().fetch(&needs(&keys)).is_none(), "both are known");
-    // Records that a view has read can be used in the same way.
+    // Records that a view has read from the disk can be admitted to the cache too.
     let other = model.keys().nth(5).unwrap();
     let mut view = engine.view();
     assert!(view.get(other).unwrap().is_some());
@@ -211,7 +211,7 @@ fn a_prefetched_range_is_scanned_again_without_disk_reads() {
         assert_eq!(take(&*engine, from, to, count), of_model(&model, from, to, count));
     }
     assert_eq!(engine.stats().waited_reads, 0);
-    // This goes further than what was read ahead, so the rest is read.
+    // This scan extends beyond the prefetched records, so it reads the rest from the disk.
     assert_eq!(
         take(&*engine, b"key:050", b"key:150", 99),
         of_model(&model, b"key:050", b"key:150", 99)
@@ -252,7 +252,7 @@ fn a_range_prefetched_backwards_serves_both_directions_from_memory() {
     let last: Vec<_> = model.keys().rev().take(30).cloned().collect();
     assert_eq!(take(&*engine, Direction::Back, (b"", b""), 30), last);
     assert_eq!(engine.stats().waited_reads, 0);
-    // This goes further than what was read ahead, so the rest is read.
+    // This scan extends beyond the prefetched records, so it reads the rest from the disk.
     let further = take(&*engine, Direction::Back, (b"key:050", b"key:150"), 99);
     let all = model.range(b"key:050".to_vec()..b"key:150".to_vec()).map(|(key, _)| key);
     assert!(further.iter().eq(all.rev()));

@@ -80,7 +80,8 @@ fn a_flipped_bit_anywhere_is_found_or_does_no_harm() {
     assert!(found > harmless);
 }
 
-/// Flips the highest bit of the count at `find` in each file of a folder that has one.
+/// Flips the highest bit of a 32-bit count in each file in `folder`. `find` returns the count's
+/// offset, or `None` to skip the file.
 fn flip_counts(folder: &Path, find: impl Fn(&[u8]) -> Option<usize>) {
     let mut flipped = 0;
     for entry in std::fs::read_dir(folder).unwrap() {

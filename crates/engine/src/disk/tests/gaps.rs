@@ -144,7 +144,8 @@ fn a_scan_finds_a_record_put_into_a_cached_tombstone_range() {
     }
 }
 
-/// Compares what a visit of a part of `reader` returns with the model.
+/// Scans up to `count` records of a key range of `reader` in both directions, and compares them
+/// with `model`.
 fn compare(reader: &dyn Reader, model: &Model, (from, to, count): (u32, u32, usize)) {
     let (from, to) = (key(from), key(to));
     for way in [Direction::Up, Direction::Back] {

@@ -49,7 +49,7 @@ fn a_key_with_a_presence_mark_needs_a_disk_read_for_a_get_but_not_an_overwrite()
         assert!(matches!(engine.replaced(&plain).unwrap(), OldRecord::Plain), "{key}");
     }
     assert_eq!(engine.stats().waited_reads, 0);
-    // Marks follow every change within one batch.
+    // `replaced` reflects every change of a key, even within one batch.
     let key = plain_key(7);
     engine.delete(&key).unwrap();
     assert!(matches!(engine.replaced(&key).unwrap(), OldRecord::Absent));

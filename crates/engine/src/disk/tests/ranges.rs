@@ -34,7 +34,8 @@ fn resident_size(engine: &dyn Engine, number: u64) -> Option<u64> {
     engine.resident().count(&from, &to, &mut || Ok(())).ok()
 }
 
-/// An engine with ranges of these sizes, from number 1 on, which are only on the disk.
+/// Returns a restarted engine whose key ranges 1, 2, ... have `sizes` records. The records are only
+/// on the disk.
 fn restarted(dir: &Path, sizes: &[u64]) -> Box<dyn Engine> {
     let mut engine = fresh(dir, OPTIONS);
     (1..).zip(sizes).for_each(|(number, size)| add(&mut *engine, number, 0..*size));
@@ -90,7 +91,8 @@ fn cached_ranges_match_uncached_reads_across_random_writes_flushes_and_rollbacks
         let roll = |what: u64, below: u64| {
             xxhash_rust::xxh3::xxh3_64_with_seed(&step.to_le_bytes(), what) % below
         };
-        // The numbers include 255, whose end is shorter than the keys of a range.
+        // The range numbers include 255. That range's upper bound is shorter than the prefix of a
+        // range's keys, because the last byte overflows.
         let number = [1 + roll(0, 24), 250 + roll(0, 1 + step / 300)][usize::from(roll(1, 3) == 0)];
         assert!(engine.set_savepoint());
         for change in 10..10 + roll(2, 8) {

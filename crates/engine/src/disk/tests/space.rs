@@ -5,7 +5,8 @@ use std::path::Path;
 use super::super::throttle::RUNS_THROTTLED;
 use super::*;
 
-/// An engine that finds the disk full for work of `kind`, until the list is cleared.
+/// Returns an engine whose background work of `kind` fails with a full disk, until the test clears
+/// `base.no_space_for`.
 fn without_space_for(dir: &Path, kind: WorkKind) -> DiskEngine {
     let factory = DiskFactory::new(DiskOptions { flush_bytes: 1024, ..SMALL });
     let engine = factory.opener().open_at(home::StateDir::new(dir, 1)).unwrap();

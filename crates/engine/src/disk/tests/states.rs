@@ -26,7 +26,8 @@ fn the_newest_complete_state_directory_is_opened_and_the_others_are_removed() {
         if sealed {
             engine.seal(&[applied]).unwrap();
         } else {
-            // The files that a crash would leave.
+            // Keep the files of the unsealed state, as a crash would. Dropping the engine would
+            // remove them.
             drop(engine.view());
             let path = dir.path().join("state-3");
             std::fs::rename(&path, dir.path().join("kept")).unwrap();
@@ -41,7 +42,7 @@ fn the_newest_complete_state_directory_is_opened_and_the_others_are_removed() {
     let engine = factory.open(dir.path()).unwrap().unwrap();
     assert_eq!((engine.applied(), engine.durable_applied(), engine.note()), (9, 9, &[9][..]));
     assert_eq!(names(), "state-2 whole-2");
-    // A state that was replaced stays for its views.
+    // The files of a replaced state stay until its last view is dropped.
     let mut engine = engine;
     let view = engine.view();
     engine.retire();
@@ -60,7 +61,8 @@ fn tables_in(dir: &Path) -> BTreeSet<std::ffi::OsString> {
 
 #[test]
 fn a_sorted_bulk_load_rewrites_no_table_and_reopens_at_its_applied_index() {
-    // With the second count, the last flush leaves nothing for the seal but the index.
+    // With 40 batches, the last batch ends with a flush, so sealing has only the applied index left
+    // to write.
     for (batches, flushes_last) in [(41_u32, false), (40, true)] {
         let dir = tempfile::tempdir().unwrap();
         let options = DiskOptions { cache_bytes: 16 << 20, flush_bytes: 1 << 20 };
@@ -171,7 +173,7 @@ fn inspecting_a_state_changes_no_file() {
     );
 }
 
-/// All files below `dir`, and how many names each has.
+/// Returns all files below `dir`, each with its number of hard links.
 fn names(dir: &Path) -> Vec<(std::path::PathBuf, u64)> {
     use std::os::unix::fs::MetadataExt as _;
 
@@ -193,7 +195,7 @@ fn leftover_files_are_removed_by_background_work_and_not_at_startup() {
         assert!(!tables.join("4711").exists(), "the tree would meet it again");
         let kept = names(dir.path()).into_iter().filter(|(path, _)| path.ends_with("4711"));
         assert_eq!(kept.map(|(_, names)| names).collect::<Vec<_>>(), [1], "start {start}");
-        // The first start is given up before any work is done.
+        // Only the second start runs the background work. The first start ends before any is done.
         if start == 1 {
             while let Some(work) = engine.background_mut().unwrap().take_work() {
                 work.run();

@@ -119,7 +119,8 @@ fn writes_proceed_every_second_during_a_compaction_step_of_four_minutes() {
     assert!(engine.background().unwrap().has_space());
 }
 
-/// The tree holds the lock of its own lookups while it writes its manifest, for five syncs.
+/// While the LSM tree writes its manifest, which takes five syncs, it holds the lock that its own
+/// lookups need.
 #[test]
 fn lookups_and_scans_do_not_block_while_the_lsm_tree_is_locked_for_an_update() {
     let dir = tempfile::tempdir().unwrap();

@@ -100,7 +100,7 @@ fn data_deleted_before_a_crash_is_reclaimed_after_it() {
         engine.delete(&key.to_be_bytes()).unwrap();
     }
     engine.write(engine.applied() + 1).unwrap();
-    // Durable, but not merged.
+    // Make the deletions durable, but do not let compaction reclaim their space.
     let mut engine = engine.into_inner();
     engine.seal(b"").unwrap();
     drop(engine);

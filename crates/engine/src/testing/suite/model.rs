@@ -21,7 +21,8 @@ const SEEDS: std::ops::Range<u64> = 0..12;
 const OPERATIONS: usize = 6_000;
 /// How many views of a random run may live at the same time.
 const VIEWS_MAX: usize = 6;
-/// How many read-only copies may live at the same time. A node has only one, but its views live on.
+/// How many read-only copies may live at the same time. A node has only one copy at a time, but the
+/// views of an earlier copy can outlive that copy.
 const COPIES_MAX: usize = 2;
 
 /// The seeds to run.
@@ -368,7 +369,8 @@ impl ModelTest {
     fn look_at_some(&mut self, from: &[u8], to: &[u8]) {
         let count = 1 + self.rng.index(40);
         if self.rng.below(2) == 0 {
-            // The state that this hint caches outlives the next changes.
+            // Whatever the engine caches for this hint is still there after later changes, and must
+            // not affect any result.
             self.engine.expect_nth(&[(from, count - 1), (to, count), (from, 9 * count)]);
         }
         for before in [count - 1, 9 * count] {
@@ -469,8 +471,8 @@ impl ModelTest {
         for key in std::mem::take(&mut self.model).keys() {
             self.engine.delete(key).expect("delete");
         }
-        // A thread that works for the engine may still be about to drop the last things that it has
-        // read.
+        // A background thread may not have dropped the records that it read last, so retry until
+        // the engine has freed everything.
         for _ in 0..1_000_000 {
             while self.engine.maintain(1_000) {}
             if self.engine.stats().reclaimable == 0 {

@@ -20,7 +20,8 @@ pub(in crate::real) struct PosixPlatform;
 
 impl Platform for PosixPlatform {
     /// rustix emulates `fallocate` on macOS, but the emulation truncates a file that is longer than
-    /// `len`. So the caller writes zeros, unless they would fill the volume and still not fit.
+    /// `len`. So this returns `OPNOTSUPP`, which makes the caller write zeros, or `NOSPC` if the
+    /// volume has too little space for the zeros.
     fn reserve(file: &File, len: u64) -> Result<(), Errno> {
         let old_len = u64::try_from(rustix::fs::fstat(file)?.st_size).unwrap_or(0);
         let volume = rustix::fs::fstatvfs(file)?;
