@@ -55,8 +55,8 @@ pub(crate) struct KeyComparer {
     pub(crate) differences: ProblemList,
     /// If set, keys missing from the cluster are listed here instead of in `differences`.
     pub(crate) missing: Option<ProblemList>,
-    /// If it is set, the keys that differ go here to be compared again, because the source may be
-    /// writing them.
+    /// If set, the keys that differ are added to this set for another comparison, because the
+    /// source may still be writing those keys.
     pub(crate) deferred: Option<Arc<UnverifiedKeys>>,
     /// A likely cause of differences.
     pub(crate) hint: &'static str,
@@ -172,8 +172,8 @@ impl KeyComparer {
         self.total.unwrap_or_else(|| self.compared.values().sum())
     }
 
-    /// True if the reply `found` satisfies `probe`. The read ran between `from_ms` and `to_ms` on
-    /// the cluster's clock.
+    /// True if the reply `found` is what the read `probe` expects. The read ran between `from_ms`
+    /// and `to_ms` on the cluster's clock.
     fn agrees(&self, probe: &ReadCheck, found: &Value, [from_ms, to_ms]: [i64; 2]) -> bool {
         let all = |agree: &dyn Fn(&Value, &Value) -> bool| {
             let (found, expected) = (items(found), items(&probe.expected));

@@ -20,7 +20,7 @@ use super::usage::{self, CommandUsage};
 /// Redis Cluster is designed for at most 1,000 nodes.
 const SERVERS_MAX: usize = 1000;
 
-/// The note of `--check` for a source that is a file.
+/// The note that `--check` reports if the source is a file.
 const ONLY_DATA: &str = "not checked: the commands that your application uses, and the settings of \
                          its server; to check them, specify the running server as the source";
 const NEVER_VISIBLE: [&str; 3] = [
@@ -85,8 +85,10 @@ pub(crate) fn report(
     Ok(())
 }
 
-/// An unsupported data command fails a check, but not an import, because the keys can still be
-/// copied. If only some keys are selected, the command may belong to another application.
+/// Reports the commands that the source's clients have used and Quorate does not support. An
+/// unsupported data command fails `--check`, but not an import, because the keys can still be
+/// copied. It does not fail a check of only some keys, because it may belong to another
+/// application.
 fn report_usage(
     usage: CommandUsage,
     source: &mut Connection,
@@ -159,7 +161,8 @@ impl SourceFindings {
         Ok(primary.into_iter().chain(servers::replicas_in(&replication)).collect())
     }
 
-    /// Inspects a primary's configuration. Adds each item that it does not report to `refused`.
+    /// Inspects a primary's configuration. Adds each item that the primary does not report to
+    /// `refused`.
     fn inspect_primary(
         &mut self,
         connection: &mut Connection,

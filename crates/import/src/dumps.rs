@@ -243,8 +243,8 @@ impl<'a> DumpFetcher<'a> {
         Ok(gone)
     }
 
-    /// Fetches a document whose DUMP payload can't be decoded with JSON.GET, and passes it to
-    /// `sink`. Returns false if the key no longer exists.
+    /// Uses JSON.GET to fetch a JSON document whose DUMP payload can't be decoded, and passes the
+    /// document to `sink`. Returns false if the key no longer exists.
     fn fetch_document(
         &mut self,
         (db, key): (u64, &[u8]),

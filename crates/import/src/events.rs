@@ -149,7 +149,7 @@ impl KeyEventTracker {
         locked(&self.streams).add(key).then_some(()).ok_or_else(why)
     }
 
-    /// Counts all streams as changed.
+    /// Marks all streams seen so far as changed, so that they are copied again.
     pub(crate) fn change_streams(&self, shard: &SourceShard) {
         let mut changed = locked(&self.changed);
         changed.0.extend(std::mem::take(&mut *locked(&self.streams)).0);

@@ -245,7 +245,8 @@ impl<'a> FileSource<'a> {
         Ok(input.get_ref().0.at - input.buffer().len() as u64)
     }
 
-    /// Returns `meaning` unchanged, or fails if a sharded cluster can't replay the command.
+    /// Returns the planned action `meaning` unchanged, or fails if a sharded cluster can't replay
+    /// the command.
     fn routable(
         &self,
         (db, args): (u64, Args<'_>),

@@ -38,7 +38,8 @@ use super::writer::Writer;
 const QUEUED_MAX: usize = 4;
 /// The maximum length of a failure reason in the import record, in characters.
 const REASON_CHARS_MAX: usize = 500;
-/// The reason stored before the final step. An import can't resume once some shards expire keys.
+/// The reason why the import can't resume, which is stored before the final step. That step
+/// re-enables key expiry, and an import can't resume once some shards expire keys.
 const ONLY_ITS_END: &str =
     "all keys were copied and compared, and only the final step was interrupted";
 
@@ -188,7 +189,8 @@ fn keys(
     Ok(())
 }
 
-/// Takes over the root's chain of the unfinished import `run`.
+/// Takes over the unfinished import `run` in the root group, so that this process writes the
+/// import's next steps.
 fn take_over(
     (options, import_state): (&Options, &ImportState),
     target: &mut TargetClient,
@@ -351,8 +353,8 @@ fn discard(target: &mut TargetClient, old: &ProgressRecord) -> Outcome<()> {
     checkpoints.end(target, &[])
 }
 
-/// Copies all shards of the source, and follows them until the cut-over. Returns the chains after
-/// that, and the notes of the cut-over.
+/// Copies all shards of the source, and follows them until the cut-over. Returns the last step and
+/// the progress record of each Raft group, and the cut-over's notes for the user.
 fn copy(
     options: &Options,
     import_state: &Arc<ImportState>,
@@ -426,8 +428,9 @@ fn way_on(options: &Options, halt: &StepError) -> String {
     )
 }
 
-/// Moves `record` back before a command that the cluster has rejected, and ends the replay.
-/// All `shards` move back, because the replies to their later blocks were never read.
+/// Moves the positions in `record` back before a command that the cluster has rejected, so that a
+/// resumed import copies keys instead of replaying commands. All `shards` move back, because the
+/// replies to their later transactions were never read.
 fn rewind(record: &mut ProgressRecord, shards: &[Arc<SourceShard>]) {
     for shard in shards.iter().filter(|shard| shard.can_rewind.load(SeqCst)) {
         if let Some((_, position)) = record.shards.get_mut(&shard.name) {

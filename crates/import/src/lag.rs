@@ -36,8 +36,9 @@ struct ConsumerGroup {
 pub(crate) fn repair(options: &Options, target: &mut TargetClient, source_stats: &mut SourceStats) {
     let may_have_streams =
         options.scans || source_stats.commands > 0 || source_stats.kinds.contains_key("stream");
-    // A cut-over copies the groups from the primary. After a merge, other streams may have active
-    // consumers, which XGROUP SETID would set back.
+    // With `--follow`, the cut-over has copied the consumer groups from the primary. With
+    // `--merge`, the cluster's own streams may have active consumers, which XGROUP SETID would set
+    // back.
     if options.follows || options.selection.merges || !may_have_streams {
         return;
     }
@@ -81,12 +82,14 @@ fn repair_stream(connection: &mut Connection, key: &[u8], was_replayed: bool) ->
     }
     let stream = call(connection, &[b"XINFO", b"STREAM", key])?;
     let Some(added) = integer(field(&stream, "entries-added")) else { return Ok(0) };
-    // After a deletion, any Redis version's counter can differ from the count. A copy keeps it.
+    // After a deletion, `entries-read` can differ from the counted entries in any Redis version. If
+    // the stream was only copied, keep the source's value.
     let last_deleted = parse_id(field(&stream, "max-deleted-entry-id"));
     if !was_replayed && last_deleted > Some((0, 0)) {
         return Ok(0);
     }
-    // The counter includes deleted entries, so it can't be derived if an unread one was deleted.
+    // `entries-read` includes deleted entries, so it can't be derived if an unread entry was
+    // deleted.
     let countable = last_deleted..=parse_id(field(&stream, "last-generated-id"));
     groups.retain(|group| countable.contains(&Some(group.last_delivered)));
     count_unread(connection, key, &mut groups)?;

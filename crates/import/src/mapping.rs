@@ -95,13 +95,15 @@ pub struct KeyFilter {
     pub(crate) mapping: Mapping,
     /// The `--skip` patterns, which exclude keys.
     pub(crate) skipped: Vec<String>,
-    /// The percentage of the keys that is left out at random, because a cache does not fit.
+    /// The percentage of the keys that is left out at random, because the source is a cache that
+    /// does not fit into the cluster's memory.
     pub(crate) evicted_percent: u64,
     /// True if the import's destination may already contain other keys (`--merge`).
     pub(crate) merges: bool,
     /// The number of keys that a pattern has excluded in the current pass.
     pub(crate) count: AtomicU64,
-    /// True if a command has used XADD IDMP, or concerned its idempotency records.
+    /// True if a source command has used XADD IDMP, or has concerned a stream's idempotency
+    /// records.
     pub(crate) has_producers: AtomicBool,
 }
 
@@ -150,7 +152,7 @@ impl KeyFilter {
             return false;
         }
         let added = mapping.prefix.as_bytes();
-        // A source key gets the prefix `other` if the key starts with these bytes.
+        // A source key gets the prefix `other` in the cluster if the key starts with `start`.
         let start = match other.bytes().strip_prefix(added) {
             Some(start) => start,
             None if added.starts_with(other.bytes()) => b"",
@@ -185,7 +187,8 @@ mod tests {
     fn import_flags_determine_whether_keys_can_be_written_under_a_cache_prefix() {
         let cache = Prefix::new(0, "cache:").unwrap();
         let list = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
-        // The destination of database 0, --add-prefix, --match and --skip.
+        // The first four columns are the destination of database 0, --add-prefix, --match and
+        // --skip.
         for (database, prefix, matches, skipped, expected) in [
             (None, "", "", "", true),
             (Some(0), "", "", "", true),

@@ -142,7 +142,7 @@ pub(crate) fn check_rights(server: &Endpoint, reads_keys: bool) -> Outcome<()> {
     Ok(())
 }
 
-/// The pause of one shard.
+/// The write pause on one shard of the source.
 pub(crate) struct Pause {
     pub(crate) primary: Endpoint,
     /// The primary's reply to INFO replication, read after it was paused.

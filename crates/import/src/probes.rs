@@ -52,7 +52,7 @@ struct GroupSummary {
     consumers: BTreeMap<Vec<u8>, u64>,
 }
 
-/// Makes the probes of one key.
+/// Builds the read commands that verify one key, with their expected replies.
 pub(crate) struct CheckBuilder<'a> {
     key: &'a KeyMeta,
     /// Hash fields that expire before this time may be missing from the source or the cluster.
@@ -180,13 +180,14 @@ impl<'a> CheckBuilder<'a> {
         })
     }
 
-    /// Adds a probe that tells a missing key from a different one, whatever its deadline.
+    /// Adds a TYPE check, which distinguishes a missing key from a key with a different value. The
+    /// check applies even if the key may have expired.
     pub(crate) fn add_type(&mut self) {
         let kind = Value::Simple(self.key.kind.name().to_owned());
         self.add(&["TYPE"], Vec::new(), "type", kind).deadline_ms = None;
     }
 
-    /// The probes for the next piece.
+    /// Returns the reads that verify `piece`, which is the next chunk of the key's value.
     pub(crate) fn of(&mut self, piece: ValuePiece) -> Vec<ReadCheck> {
         let (from, count) = (self.length, piece.elements());
         if !matches!(piece, ValuePiece::Group(_)) {
@@ -264,8 +265,8 @@ impl<'a> CheckBuilder<'a> {
         probe
     }
 
-    /// Adds the probes for a consumer group. Ignores when a consumer was last seen, because every
-    /// poll changes that time.
+    /// Adds the reads that verify a consumer group. Ignores when a consumer was last seen, because
+    /// every poll changes that time.
     fn group(&mut self, group: Group) {
         let mut known = self.groups.remove(&group.name).unwrap_or_default();
         (known.last, known.read) = (group.last, group.read);
@@ -277,8 +278,8 @@ impl<'a> CheckBuilder<'a> {
         self.groups.insert(group.name, known);
     }
 
-    /// Adds the probes for one consumer's pending entries. For each entry, XPENDING returns the ID,
-    /// the consumer, the idle time and the delivery count.
+    /// Adds the reads that verify one consumer's pending entries. For each entry, XPENDING returns
+    /// the ID, the consumer, the idle time and the delivery count.
     fn pending(&mut self, [group, consumer]: [&[u8]; 2], all: &[PendingEntry]) {
         let Some((first, last)) = all.first().zip(all.last()) else { return };
         let more =
@@ -293,7 +294,8 @@ impl<'a> CheckBuilder<'a> {
         (probe.shape, probe.rule) = (|it| columns(it, &[2]), MatchRule::Since);
     }
 
-    /// The probes for the key as a whole, after its last piece.
+    /// Returns the reads that verify the key as a whole, such as its length. Call this after the
+    /// last chunk of the value.
     pub(crate) fn finish(mut self) -> Vec<ReadCheck> {
         let length = match self.key.kind {
             Kind::String | Kind::Json => None,
@@ -319,8 +321,8 @@ impl<'a> CheckBuilder<'a> {
         self.out
     }
 
-    /// Adds the probes for all consumer groups. The lag needs no probe, because it follows from
-    /// these values and the stream's counters.
+    /// Adds the reads that verify the list of consumer groups. The lag needs no check, because it
+    /// follows from the groups' other values and the stream's counters.
     fn all_groups(&mut self) {
         let groups = std::mem::take(&mut self.groups);
         let expected = array(&groups, |(name, GroupSummary { last, read, consumers })| {

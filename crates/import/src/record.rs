@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::mapping::Mapping;
 
 /// The progress of the copy of one source shard. Anything written beyond this position is part of a
-/// single key, which its first piece will replace when the import resumes.
+/// single key. A resumed import replaces that key when it writes the key's first chunk again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Position {
     #[default]
@@ -17,8 +17,9 @@ pub(crate) enum Position {
     Snapshot { base: u64, items: u64 },
     /// The commands before `offset` have been applied, and `db` is selected at that offset.
     Commands { offset: u64, db: u64 },
-    /// As `Commands`, after the import has stopped replaying. Keys may be newer than `offset`, so
-    /// later commands must only name the keys to copy again.
+    /// Like `Commands`, but the import has stopped replaying commands. The cluster's keys may be
+    /// newer than `offset`, so the import must use later commands only to learn which keys to copy
+    /// again.
     Changes { offset: u64, db: u64 },
     /// The cut-over was recopying keys, one of which may be partially written. The import can't
     /// resume from this position.
@@ -30,7 +31,8 @@ pub(crate) enum Position {
 }
 
 impl Position {
-    /// How far the shard's changes are applied, once its keys are copied.
+    /// Returns the replication offset or the event count up to which the source shard's changes are
+    /// applied, or `None` while its keys are still being copied.
     pub(crate) fn reached(self) -> Option<u64> {
         match self {
             Self::Commands { offset, .. } | Self::Changes { offset, .. } => Some(offset),
@@ -47,7 +49,8 @@ impl Position {
         }
     }
 
-    /// Returns the position from which to restart if only some routes have reached this position.
+    /// Returns the position from which to restart if this position has been reached for only some
+    /// of the cluster's keys (only some of the import's routes).
     pub(crate) fn beginning(self) -> Self {
         match self {
             Self::Snapshot { base, .. }
@@ -118,8 +121,8 @@ impl ProgressRecord {
         let record = json!({
             "run": run,
             "source": source,
-            // Version 0.3.0 ignores the mapping, so without this its --restart would flush all
-            // keys.
+            // Version 0.3.0 ignores the mapping. Report a partial mapping as a merge, or that
+            // version's --restart would flush all keys.
             "merges": *merges || !mapping.is_whole(),
             "mapping": { "of": mapping.encode(), "merges": merges },
             "layout": layout,

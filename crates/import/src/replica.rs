@@ -40,7 +40,8 @@ pub(crate) struct ReplicaSource<'a> {
     options: &'a Options,
     import_state: &'a Arc<ImportState>,
     addr: String,
-    /// Commands are not replayed, and only name the keys that are copied again.
+    /// True if the import does not replay the source's commands, and instead copies the keys that
+    /// each command writes again.
     copies_again: bool,
     /// Some shard began by replaying commands, and has switched to copying keys again.
     has_stopped_replay: AtomicBool,
@@ -215,7 +216,8 @@ impl<'a> ReplicaSource<'a> {
             )));
         }
         match commands::replay(command, db, (origin, selection), blocks) {
-            // The command stays in the stream, and does not reveal which keys to copy.
+            // A resumed import would receive this command again, and the command does not reveal
+            // which keys to copy instead.
             Err(StepError::Unfit(why))
                 if command.hides_keys() || commands::written(*db, args).is_empty() =>
             {
@@ -273,8 +275,8 @@ impl<'a> ReplicaSource<'a> {
                     return Ok(());
                 }
                 Ok(Some(command)) => {
-                    // Order matters: a write's keys must be in `unverified` before the cluster has
-                    // it.
+                    // Order matters: a write's keys must be in `unverified` before the cluster
+                    // applies the write.
                     self.unverified.note(&command, db, selection);
                     if let Some(changed) = &mut changed {
                         changed.note(&command, (&mut db, origin), blocks)?;
@@ -300,8 +302,8 @@ impl<'a> ReplicaSource<'a> {
     }
 }
 
-/// Sends the commands that were replayed, so that every later block stores a position from which
-/// a resumed import does not replay.
+/// Ends the replay of commands. Flushes the commands replayed so far, so that every later
+/// transaction stores a position from which a resumed import does not replay.
 fn stop_replay(why: &str, position: Position, blocks: &mut BlockBuilder) -> Outcome<()> {
     say(&format!(
         "can't replay {why}. From now on, the import fetches changed keys with DUMP instead"

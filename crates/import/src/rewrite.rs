@@ -42,7 +42,8 @@ fn instead(words: impl IntoIterator<Item: AsRef<[u8]>>) -> CommandAction {
     CommandAction::Instead(OwnedArgs::new(words))
 }
 
-/// Returns true if the rewritten command stores other numbers than the source has stored.
+/// Returns true for a JSON.SET with FPHA. The source has rounded that command's numbers, but the
+/// rewritten command stores them unrounded.
 pub(crate) fn omits_rounding(args: Args<'_>) -> bool {
     is(args.at(0), "JSON.SET") && float_type_at(args).is_some()
 }

@@ -38,15 +38,17 @@ pub(crate) struct Route {
     pub(crate) at: usize,
     /// The route's shard, or 0 for the root group or an unsharded cluster.
     pub(crate) shard: usize,
-    /// The index of the chain of the route's group. A shard that can hold no keys has no route or
-    /// chain.
+    /// The index of the route's Raft group among the groups that the import writes to, each of
+    /// which has its own sequence of steps. A shard that can hold no keys has no route and no
+    /// index.
     pub(crate) chain: usize,
     /// The databases in which the route can have keys.
     pub(crate) databases: Vec<u64>,
     /// In a sharded cluster, the route's marker keys in each of its databases.
     markers: BTreeMap<u64, MarkerKeys>,
     namespace: NamespaceId,
-    /// `None` unless the route's keys are spread.
+    /// The route's hash slots, or `None` unless the route's keys are distributed among shards by
+    /// slot.
     slots: Option<RangeInclusive<u16>>,
 }
 
@@ -160,8 +162,8 @@ impl Routes {
         routes
     }
 
-    /// Adds the route for `slots` of `owner`, or for the shard's keys that are not spread. Adds
-    /// nothing if no such key can exist.
+    /// Adds the route for `slots` of the shard `owner` or, without `slots`, for the shard's keys
+    /// that are not distributed by slot. Adds nothing if no such key can exist.
     fn add(&mut self, owner: &Ownership, slots: Option<RangeInclusive<u16>>) {
         let namespace = owner.namespace;
         let mut markers = BTreeMap::new();
@@ -218,7 +220,7 @@ impl Routes {
         std::iter::once(&self.root).chain(&self.others)
     }
 
-    /// The first route to each shard, in the order of their chains.
+    /// Returns the first route to each shard, ordered by the routes' `chain` indexes.
     pub(crate) fn shards(&self) -> impl Iterator<Item = &Route> {
         self.others.iter().filter(|route| self.is_first(route))
     }
@@ -274,8 +276,8 @@ impl Routes {
             })
         };
         let spec = match command::lookup(args.at(0)) {
-            // Flush each database separately: FLUSHALL in shard 1 would affect two unordered
-            // routes.
+            // Flush each database separately: FLUSHALL in shard 1 would affect the keys of two
+            // routes, whose transactions are not ordered relative to each other.
             _ if is_any(&["FLUSHALL"]) => {
                 return Ok((0..DATABASES.into()).flat_map(flush).collect());
             }

@@ -99,7 +99,8 @@ pub(crate) fn snapshot(
         false => StepError::Failed(error.to_string()),
     };
     let (mut reader, mut db) = (Reader::new(input).map_err(halt)?, 0);
-    // Record the snapshot in the first block, so that a different one is never copied over it.
+    // Store the snapshot's offset with the first transaction, so that a resumed import never copies
+    // a different snapshot over this one.
     sink.reach(Position::Snapshot { base, items: done });
     let mut skipped = None;
     for items in 1.. {

@@ -32,7 +32,8 @@ pub(crate) trait Source: Sync {
     /// on a key whose expiry time passes before the command arrives.
     fn holds_expiry(&self) -> bool;
 
-    /// True if the cluster has even the expired keys that the source still counts.
+    /// True if the cluster also keeps the expired keys that the source still counts, so that the
+    /// key counts of both must match.
     fn has_exact_counts(&self) -> bool {
         self.holds_expiry()
     }

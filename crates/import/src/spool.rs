@@ -44,7 +44,7 @@ struct State {
     starts: BTreeSet<u64>,
     /// The offset after the last byte.
     end: u64,
-    /// The last segment, unless the next bytes begin a new one.
+    /// The open file of the last segment, or `None` if the next bytes begin a new segment.
     writing: Option<File>,
     is_closed: bool,
 }
@@ -220,7 +220,7 @@ mod tests {
         assert!(Spool::open(dir.path().to_owned()).is_err());
         spool.release(105).unwrap();
         assert!(!spool.segment(100).exists());
-        // As after a power failure.
+        // Truncate a segment, as a power failure could.
         fs::write(spool.segment(109), "jk").unwrap();
         drop(spool);
 

@@ -19,7 +19,8 @@ use super::sink::{NextPieceFn, Sink};
 
 /// How many problems are listed.
 const LISTED_MAX: usize = 50;
-/// A piece below both of these sizes cannot exceed any of the cluster's limits.
+/// A chunk of a value that is below both this size and `HARMLESS_ELEMENTS` cannot exceed any of the
+/// cluster's limits.
 const HARMLESS_BYTES: usize = 64 * 1024;
 const HARMLESS_ELEMENTS: usize = 8 * 1024;
 /// The memory engine's overhead per key, and its additional overhead for an expiry time.

@@ -246,8 +246,8 @@ impl TargetClient {
     }
 }
 
-/// Runs `block` on `route`: a [`head`] and `count` commands. Returns the replies to the step and to
-/// those commands, or `None` if the block has not run.
+/// Runs the transaction `block` on `route`. It consists of a [`head`] and `count` commands. Returns
+/// the replies to `IMPORT STEP` and to those commands, or `None` if the transaction has not run.
 pub(crate) fn execute(
     connection: &mut Connection,
     route: &Route,
@@ -292,7 +292,8 @@ pub(crate) fn displaced() -> StepError {
     )
 }
 
-/// The beginning of the block for `step`, which runs only after `previous`.
+/// Encodes the MULTI and `IMPORT STEP` that begin the transaction for `step`. The transaction runs
+/// only directly after the step `previous`.
 pub(crate) fn head(
     [previous, step]: [u64; 2],
     record: &ProgressRecord,

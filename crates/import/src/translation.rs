@@ -171,7 +171,8 @@ fn part_of(db: u64, args: Args<'_>, selection: &KeyFilter) -> Option<OwnedArgs> 
     with_keys(args, |at| !is_left_out(&at))
 }
 
-/// In the sample of a cache, evicts the `written` keys, whose new values depend on an omitted key.
+/// Returns a DEL of the `written` keys, whose new values depend on a key that was not copied.
+/// Applies only if the import copies a random sample of a cache.
 fn eviction(db: u64, written: &[(u64, &[u8])], selection: &KeyFilter) -> Option<OwnedArgs> {
     let is_in_db = !written.is_empty() && written.iter().all(|(other, _)| *other == db);
     let words = [b"DEL".as_slice()].into_iter().chain(written.iter().map(|(_, key)| *key));

@@ -119,7 +119,8 @@ pub(crate) fn disabled(source: &mut Connection) -> Outcome<Option<Vec<String>>> 
     let Some(release) = source.info("server")?.get("redis_version").and_then(version) else {
         return Ok(None);
     };
-    // Quorate's own commands have a version below 1, and those of modules have a dot.
+    // Skip Quorate's own commands, whose `since` version is below 1, and the commands of modules,
+    // whose names contain a dot.
     let expected = [1, 0]..=release.min(COMMON_VERSION);
     let specs = command::all()
         .filter(|spec| version(spec.since).is_some_and(|since| expected.contains(&since)))

@@ -89,8 +89,8 @@ impl<'a> Verifier<'a> {
             if !is_worthwhile {
                 return Ok(scanned);
             }
-            // Order matters: each write is either in the cluster before its key is compared, or
-            // adds its key again.
+            // Order matters: each write either reaches the cluster before its key is compared, or
+            // adds its key to `unverified` again.
             let keys = unverified.take();
             pause::catch_up(self.source.shards());
             let mut comparison =
@@ -148,7 +148,8 @@ impl<'a> Verifier<'a> {
         self.compare_counts(sizes, ExtraKeyPolicy::Search, comparison)
     }
 
-    /// Compares the `keys` that [`Verifier::before_pause`] has left, after it returned `scanned`.
+    /// Compares the `keys` that [`Verifier::before_pause`] has left unverified. `scanned` is the
+    /// number of compared keys that `before_pause` returned.
     pub(crate) fn compare_rest(
         &mut self,
         keys: Keys,

@@ -109,8 +109,8 @@ impl Keyspace {
         }
     }
 
-    /// Starts the entry of `moment`. A timestamp below the last one is raised to the last one, so
-    /// time never goes backwards.
+    /// Starts to apply the log entry that `moment` describes. A timestamp below the previous
+    /// entry's timestamp is raised to that timestamp, so time never goes backwards.
     ///
     /// # Panics
     /// If the entry does not directly follow the last applied one, or that one is unfinished.
@@ -479,8 +479,8 @@ impl Keyspace {
         let mut copy = Self::of(self.store.over(engine));
         copy.take_counts(self);
         copy.counts = Arc::clone(&self.counts);
-        // While the copy replaces this keyspace, the node reads this setting from the copy,
-        // including to publish the events of earlier entries.
+        // While the copy stands in for this keyspace, the node reads `notify-keyspace-events` from
+        // the copy, even to publish the events of earlier entries.
         copy.store.set_key_events(self.key_events());
         Some(copy)
     }

@@ -580,7 +580,8 @@ impl Store {
     }
 
     /// Empties `db` in O(1); the records are left to housekeeping. Its foreign keys are removed
-    /// too: a flush is meant for all shards, so they must not come back with their slots.
+    /// too: a flush is meant for all shards, so those keys must not reappear if this shard gets
+    /// their slots back.
     pub(crate) fn flush(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
         self.changes.any_key(Change::Flush { revision, db });
         self.drop_indexes(&|index| index.schema.db == db)?;
@@ -605,9 +606,9 @@ impl Store {
         self.put(system_space::garbage_key(old).as_slice(), Bytes::new())
     }
 
-    /// Hints that these keys of `db` will be written or removed next; only the first few count. The
-    /// records must be hinted last: the engine remembers the paths of the last hint, so those to
-    /// the index entries are only loaded into the processor's cache.
+    /// Hints that `keys` of `db` will be written or removed next; only the first few keys are used.
+    /// The keys' own records must be hinted last, because the engine remembers only the tree paths
+    /// of the last hint. The paths to the slot index entries are merely loaded into the CPU cache.
     pub(crate) fn expect<'k>(&self, db: u8, keys: impl Iterator<Item = &'k [u8]> + Clone) {
         let physical = self.system.databases.get().row(db).physical;
         let indexes = keys.clone().map(|key| space::slot(physical, slot::position(key), key));

@@ -106,8 +106,9 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Comma
     let command: &dyn Fn(&View<'_>) -> CommandResult = match id {
         Id::VkvRange => &|view| Ok(range::read(view, &parse::range(args)?)?.into_reply()),
         Id::VkvTxn | Id::VkvTxnRo => &|view| {
-            // The format also applies outside of entries. An older member may have forwarded this
-            // read, and cannot check the permissions for a transaction that it cannot parse.
+            // The cluster format restricts the syntax even outside of log entries. An older member
+            // may have forwarded this read, and cannot check the permissions for a transaction that
+            // it cannot parse.
             txn::read(view, &txn::parse_in_format(args, || cluster_format(view.reader))?)
         },
         Id::VkvLease | Id::VkvLeaseRo => &|view| {

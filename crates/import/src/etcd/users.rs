@@ -113,8 +113,8 @@ impl CopiedUsers {
             let options = Some(UserAddOptions { no_password: true });
             let request = UserAddRequest { name: name.clone(), options, ..Default::default() };
             let added = target.ask_once(Method::UserAdd, &request);
-            // A user that exists may be somebody else, so it gets no roles. If it already has them,
-            // as after `--only-users`, nothing is missing.
+            // An existing user with this name may be a different person, so grant no roles to that
+            // user. If the user already has the roles, as after `--only-users`, nothing is missing.
             let exists = added.as_ref().is_err_and(|status| status.is(&Status::USER_EXISTS));
             if exists && has_roles(target, &name, &held)? {
                 continue;

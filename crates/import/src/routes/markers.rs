@@ -31,8 +31,9 @@ static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
 pub(super) struct MarkerKeys {
     /// Every key that begins with these bytes is in the route's namespace.
     stem: Vec<u8>,
-    /// The hash tags for the route's first and last slot. With both, a block is refused once a
-    /// split has divided the slots. If the stem affects the hash, any slot of the route is used.
+    /// The hash tags for the route's first and last slot. A transaction reads both marker keys, so
+    /// it is refused once a split has divided the slots. If `stem` affects the hash, the tags may
+    /// select any slot of the route.
     tags: [String; 2],
 }
 
@@ -67,8 +68,8 @@ impl MarkerKeys {
     }
 }
 
-/// Appends [`OWN_PREFIX`] to `start`. If the result meets a longer prefix of another namespace, one
-/// byte is inserted in between.
+/// Appends [`OWN_PREFIX`] to `start`. If the result overlaps a longer prefix of another namespace,
+/// one byte is inserted between the two parts.
 fn stem_under(table: &Namespaces, db: u8, start: &[u8]) -> Option<Vec<u8>> {
     let namespace = table.of_key(db, start);
     let fillers = [None].into_iter().chain((b'0'..=u8::MAX).chain(0..b'0').map(Some));

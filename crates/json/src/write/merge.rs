@@ -32,7 +32,8 @@ struct MemberPatches<'a> {
 }
 
 impl Rewriter<'_> {
-    /// Encodes `original` after its own patch, if it is a match, and then the `inherited` patches.
+    /// Encodes `original` with patches applied: first the command's patch, if the path matches
+    /// `original`, and then the patches `inherited` from matching ancestors.
     pub(super) fn merge(
         &mut self,
         mut original: Option<Value<'_>>,

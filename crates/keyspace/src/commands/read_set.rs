@@ -31,7 +31,7 @@ pub enum Access<'a> {
         /// The index of the argument with the key.
         at: usize,
     },
-    /// The records of an internal command, or of one on versioned keys.
+    /// The records that an internal command, or a command on versioned (etcd) keys, will read.
     Internal {
         /// The command.
         command: Id,

@@ -140,8 +140,8 @@ impl ReadBudget {
         Self { interrupt: Some(Interrupt::new(is_due)), ..self }
     }
 
-    /// Runs `read`, whose reads between entries return their lists in `form`. The reads of one
-    /// budget come from different sessions, so each of them sets its own form.
+    /// Runs `read`, during which reads outside of log entries return lists in the format `form`.
+    /// Reads from different sessions share one budget, so each read sets its own format.
     pub fn with_form<T>(&self, form: ListFormat, read: impl FnOnce() -> T) -> T {
         let before = self.list_form.replace(form);
         let result = read();
@@ -174,7 +174,8 @@ pub(crate) struct BudgetedReader<'a> {
     meter: &'a WorkMeter,
     /// The number of records that this read may still visit.
     left: Cell<usize>,
-    /// Counts the elements of the reply, from `elements_before` on.
+    /// The reply's arena, which counts the memory of reply elements. `elements_before` is the
+    /// arena's count at the start of this read.
     copies: &'a ReplyArena,
     elements_before: usize,
     /// True if every visited record becomes part of the reply.
@@ -308,7 +309,8 @@ impl<'a> BudgetedReader<'a> {
         spent
     }
 
-    /// Charges `skip`, which skips `before` records and returns the next.
+    /// Runs `skip`, which skips `before` records and returns the next record, and charges that work
+    /// to the budget.
     fn skip_with(
         &self,
         before: usize,

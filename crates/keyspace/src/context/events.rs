@@ -114,8 +114,8 @@ impl WriteContext<'_> {
         }
     }
 
-    /// Emits `new` for a key that has replaced another key. For other keys, the store has already
-    /// emitted that event.
+    /// Emits the event `new` if the key has replaced an existing key. For a key that did not exist,
+    /// the store has already emitted that event.
     pub(crate) fn notify_recreated(&mut self, place: &KeyLocation<'_>, replaced: OldValue) {
         if replaced != OldValue::Nothing {
             self.notify(place, KeyspaceEvent::NEW);

@@ -21,8 +21,8 @@ impl CommandTime {
         self.offset.to_wall(self.log_ms)
     }
 
-    /// Returns the deadline for the wall time that is `ms` after `origin`, unless that overflows.
-    /// A time before 1970 becomes 0, which is in the past like that time.
+    /// Returns the deadline for the wall time that is `ms` after `origin`, unless that overflows. A
+    /// time before 1970 is clamped to 0, which is also in the past.
     #[inline]
     pub(crate) fn deadline(self, ms: impl TryInto<i64>, origin: TimeBase) -> Option<u64> {
         let wall_ms = match (ms.try_into().ok()?, origin) {

@@ -30,7 +30,7 @@ pub(crate) struct ReadContext<'a> {
     pub(crate) budgeted: &'a BudgetedReader<'a>,
     /// Copies of small values for the reply.
     pub(crate) copies: &'a ReplyArena,
-    /// How the reply may contain many elements.
+    /// Whether a reply with many elements may be returned already encoded.
     pub(crate) list_form: ListFormat,
     /// The logical databases.
     pub(crate) databases: &'a Databases,
@@ -171,7 +171,7 @@ impl<'a> ReadContext<'a> {
         Ok(found)
     }
 
-    /// As [`ReadContext::find`], uncounted.
+    /// Like [`ReadContext::find`], but counts neither a hit nor a miss.
     pub(crate) fn peek(&self, key: &[u8]) -> Result<Option<Record<'a>>, EngineError> {
         let meta = space::meta(self.row().physical, key);
         let record = self.reader.get(meta.as_slice())?.map(Record::decode).transpose()?;

@@ -269,7 +269,8 @@ mod tests {
     #[test]
     fn a_common_prefix_is_skipped_by_a_seek_and_a_search_stops_at_its_work_limit() {
         let mut play = TestKeyspace::in_format(3);
-        // The last record of the first search is the key `kb:`, which looks like a prefix.
+        // The first page with the pattern `*x` reaches its work limit at the key `kb:`, which looks
+        // like a common prefix.
         let pairs: String = (1..RECORDS_MAX).map(|number| format!(" ka:{number} v")).collect();
         play.run(&format!("MSET{pairs} kb: v kb:1 v kb:x v kc v"));
         assert_eq!(all(&mut play, "k : * * 100"), ("ka: kb: kc".to_owned(), 1));

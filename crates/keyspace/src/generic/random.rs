@@ -45,8 +45,8 @@ const SAMPLE_KEYS: u64 = 64;
 /// The number of times that an expired key may be drawn before the command falls back to any live
 /// key.
 const EXPIRED_MAX: u32 = 16;
-/// The number of index records that are searched for one of this shard's keys among the keys of
-/// other namespaces.
+/// The maximum number of slot index records that are examined to find one of this shard's keys
+/// among the keys of other namespaces.
 const WINDOW_KEYS: usize = 1024;
 
 /// RANDOMKEY.
@@ -365,7 +365,8 @@ mod tests {
 
     #[test]
     fn randomkey_is_roughly_uniform_across_hash_tags_with_unequal_key_counts() {
-        // The weight of a slot is exact to an eighth, and so is the correction for gaps.
+        // The bounds are wide, because the estimated weight of a slot and the correction for gaps
+        // between keys each have an error of about an eighth.
         let mut all = names("{one}", 150);
         all.extend(names("{two}", 600));
         all.extend(names("{three}", 30));

@@ -24,13 +24,15 @@ use crate::layout::slot::{HASH_BITS, POSITION_BITS, SLOTS, position};
 use crate::layout::system_space;
 use crate::types::scan::{Options, cursor};
 
-/// The lowest bits of a cursor, which are zero, so that a double can represent the others exactly.
+/// The number of low bits that are zero in a cursor that is a position, so that a double can
+/// represent the cursor exactly.
 const FINE_BITS: u32 = POSITION_BITS - f64::MANTISSA_DIGITS;
 
-/// The lowest bits of a short cursor, which distinguish it from a position.
+/// The value of the lowest bits of a short cursor (below 2^53). It distinguishes a short cursor
+/// from a cursor that is a position.
 const SHORT_MARK: u64 = 0xa5b;
 const MARK_BITS: u32 = 12;
-/// The lowest bits of a position, which a short cursor leaves out.
+/// The number of low bits of a position that a short cursor leaves out.
 const LEFT_OUT_BITS: u32 = FINE_BITS + MARK_BITS;
 
 /// A page ends after this many foreign keys, unless its COUNT is higher.

@@ -10,8 +10,9 @@ use super::Keyspace;
 use crate::system::foreign;
 
 impl Keyspace {
-    /// Sets the keys that this shard serves, or `None` in another group. SORT then refuses to read
-    /// keys of other namespaces. The value is not stored, and must be set again after a restart.
+    /// Sets the keys that this shard serves, or `None` if the Raft group is not a shard. SORT then
+    /// refuses to read keys of other namespaces. The value is not stored, and must be set again
+    /// after a restart.
     pub fn set_served_keys(&mut self, keys: Option<KeySet>) {
         self.store.system.databases.change_unstored().served = keys.map(Arc::new);
     }
@@ -67,8 +68,8 @@ impl Keyspace {
         foreign::release(&mut self.store)
     }
 
-    /// True while foreign keys are left. The elements of their collections, and whole databases,
-    /// may outlast that as [garbage](Keyspace::has_garbage).
+    /// True while foreign keys are left. The elements of foreign collections, and entirely foreign
+    /// databases, may remain longer as [garbage](Keyspace::has_garbage).
     pub fn has_foreign(&self) -> bool {
         self.store.system.databases.get().foreign.as_ref().is_some_and(|it| !it.is_empty())
     }

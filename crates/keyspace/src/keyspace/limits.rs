@@ -35,7 +35,8 @@ impl Keyspace {
 
     /// Makes subsequent commands of a dry run fail if the dry run would hold more than `bytes`.
     pub fn limit_memory(&mut self, bytes: u64) {
-        // A result gets only half, because it is held twice: first gathered, then written.
+        // A command's result may use only half of `bytes`, because it is held twice: once as it is
+        // computed, and once as the written records.
         self.store.gathered_bytes_max = usize::try_from(bytes / 2).unwrap_or(usize::MAX);
         self.store.metered_mut().limit_memory(bytes);
     }

@@ -12,8 +12,8 @@ const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
 const SYSTEM_BYTES_MIN: u64 = 256;
 
 impl Keyspace {
-    /// Estimates the share of `bytes` that flushed databases take, and foreign keys if they are
-    /// being removed or `with_foreign` is set. It assumes keys of average size.
+    /// Estimates how many of `bytes` belong to flushed databases. Includes foreign keys if they are
+    /// being removed or `with_foreign` is set. Assumes that all keys have the average size.
     fn part_of_flushed(&self, bytes: u64, with_foreign: bool) -> u64 {
         let databases = self.store.system.databases.get();
         let foreign = databases.foreign.as_ref().map_or(0, |foreign| foreign.keys());
@@ -29,7 +29,7 @@ impl Keyspace {
         u64::try_from(part).unwrap_or(bytes)
     }
 
-    /// The bytes that the data hold, and how many of those are about to be freed.
+    /// Returns the bytes that the data occupies, and how many of those bytes are about to be freed.
     fn held_and_waiting(&self, with_foreign: bool) -> (u64, u64) {
         let stats = self.engine().stats();
         // On disk, count the size of the data instead of the cache: a member that keeps everything
@@ -54,8 +54,8 @@ impl Keyspace {
         held.saturating_sub(waiting)
     }
 
-    /// As [`Keyspace::used_bytes`], without the foreign keys that have to stay for now. No key must
-    /// be evicted to make room for those.
+    /// Like [`Keyspace::used_bytes`], but excludes the foreign keys that can't be removed yet. The
+    /// shard must not evict its own keys to make space for foreign keys.
     pub fn own_bytes(&self) -> u64 {
         let (held, waiting) = self.held_and_waiting(true);
         held.saturating_sub(waiting)
@@ -79,8 +79,8 @@ impl Keyspace {
         let spare = if self.may_be_cold() {
             let stats = self.engine().stats();
             let used = stats.memory_bytes.saturating_sub(stats.waiting_bytes);
-            // Only half counts: caches fragment the heap, and a large result does not fit into the
-            // gaps.
+            // Count only half of the free memory: caches fragment the heap, and a large result does
+            // not fit into the gaps.
             limit.saturating_sub(used + UNCOUNTED_BYTES_ON_DISK) / 2
         } else {
             limit.saturating_sub(self.used_bytes())

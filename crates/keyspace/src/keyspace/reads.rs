@@ -51,7 +51,7 @@ impl Keyspace {
     /// # Panics
     /// Within an entry.
     pub fn is_quick(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
-        // Enough for a page of a list, or the fields of an object.
+        // Enough for typical small reads, such as one page of a list or all fields of a small hash.
         const RECORDS_MAX: usize = 256;
         let budget = ReadBudget::of_one(RECORDS_MAX);
         let read =

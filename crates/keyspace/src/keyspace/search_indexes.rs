@@ -56,7 +56,8 @@ impl Keyspace {
                 .any(|it| it.schema.covers(db, args.at(1)) && it.has_words())
     }
 
-    /// Returns true if deleted documents may still have postings, which the next steps free.
+    /// Returns true if deleted documents may still have postings, which the next indexing steps
+    /// remove.
     pub fn has_outdated_postings(&self) -> bool {
         self.store.indexes().own().any(|index| index.state.has_queue)
     }
@@ -78,8 +79,8 @@ impl Keyspace {
         Ok(definitions)
     }
 
-    /// Returns the reason against splits that result in `namespaces`, if those splits would divide
-    /// a search index.
+    /// Returns an error message if shard splits that result in `namespaces` would divide a search
+    /// index among several shards.
     pub fn index_conflict(&self, namespaces: &Namespaces) -> Option<String> {
         let mut indexes = self.store.indexes().own();
         let divided = indexes

@@ -9,8 +9,8 @@ use crate::layout::clock_offset::ClockOffset;
 use crate::system::{backups, staging};
 use crate::versioned::alarms;
 
-/// At or above this memory limit, the system tables reach their fixed limits before they reach
-/// their shares of the memory, so the exact limit does not matter.
+/// At or above this memory limit, the idempotency table and the stored scripts reach their fixed
+/// size limits before their shares of the memory, so the exact limit does not matter.
 const AMPLE_BYTES: u64 = 2 << 30;
 impl Keyspace {
     /// The argument for MEMORY.LIMIT, or `None` if the system's tables are already sized for

@@ -20,12 +20,13 @@ use crate::layout::space::damaged;
 use crate::layout::system_space;
 
 const HOUR: u64 = 60 * 60 * 1000;
-/// The offset is held for as long as the step, within these bounds. A wrong step that is undone
-/// meanwhile expires no key early.
+/// The offset is held for a duration equal to the size of the wall clock's step, but at least
+/// `HOLD_MS_MIN` and at most `HOLD_MS_MAX`. A wrong step that is undone during the hold expires no
+/// key early.
 const HOLD_MS_MIN: u64 = HOUR;
 const HOLD_MS_MAX: u64 = 24 * HOUR;
-/// To converge, the log's time runs this many times as fast as the wall clock, or loses one in this
-/// many milliseconds.
+/// To converge, the log's time runs `RATE` times as fast as the wall clock if it is behind, and
+/// loses one of every `RATE` milliseconds if it is ahead.
 const RATE: i64 = 10;
 
 /// The two clocks directly after the latest step of the wall clock, in Unix milliseconds. The

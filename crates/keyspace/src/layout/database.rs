@@ -26,7 +26,7 @@ const ROWS: usize = DATABASES as usize;
 const HOLDS_EXPIRY: u8 = 1;
 const HAS_FOREIGN: u8 = 2;
 const HAS_COUNTS: u8 = 4;
-/// The remaining bits need cluster format 5.
+/// This flag and the following flags need cluster format 5.
 const FOREIGN_HAS_TABLE: u8 = 8;
 const COUNTS_HAVE_TABLES: u8 = 16;
 const HAS_CACHE_COUNTS: u8 = 32;
@@ -76,7 +76,8 @@ pub(crate) struct Databases {
     pub(crate) counts: Option<Box<SplitCounts>>,
     /// The cache list. The list has its own record, so [`Databases::decode`] leaves it empty.
     pub(crate) caches: Arc<PrefixSet>,
-    /// The group's own cache keys in each database that is only partly a cache.
+    /// The number of cache keys, excluding foreign keys, in each database that the cache list
+    /// covers only partly.
     pub(crate) cache_counts: Option<Box<IndexCounts>>,
     /// The search indexes, which also have their own records.
     pub(crate) indexes: Indexes,
@@ -116,8 +117,9 @@ impl Databases {
         if self.holds_expiry { 0 } else { now_ms }
     }
 
-    /// Returns the offset with which the deadlines of a key with `revision` are reported as dates.
-    /// An earlier release has reported its deadlines unconverted, and those dates must not change.
+    /// Returns the clock offset that converts the deadlines of a key with `revision` to Unix times
+    /// for clients. A key last written before cluster format 7 gets no offset, because an earlier
+    /// release has reported its deadlines unconverted, and the reported times must not change.
     pub(crate) fn offset_of(&self, revision: u64) -> ClockOffset {
         if revision < self.converted_from { ClockOffset::default() } else { self.clock_offset }
     }
@@ -304,7 +306,8 @@ impl Databases {
     }
 
     /// Returns false if a split prevents SWAPDB with `db`. No key may become foreign or reappear
-    /// through a swap. Without prefixes, the stricter rule of cluster format 4 applies.
+    /// through a swap. A split that involves no key prefixes follows the stricter rule of cluster
+    /// format 4.
     pub(crate) fn can_swap(&self, db: u8) -> bool {
         if db == 0 && self.counts.as_ref().is_some_and(|split| !split.has_prefixes()) {
             return false;

@@ -84,7 +84,8 @@ impl SplitCounts {
         let parts = if parts.iter().any(key_set::has_prefixes) {
             parts.to_vec()
         } else {
-            // Only the slots are stored, and a restart must not change how parts compare.
+            // The record stores only the slots of these parts. Keep only the slots here too, so
+            // that the parts compare the same after a restart.
             parts.iter().map(|part| of_slots(part.slots.clone())).collect()
         };
         let is_divided = |db| parts.iter().any(|it| key_set::coverage(it, db) == Coverage::Partial);
@@ -96,7 +97,8 @@ impl SplitCounts {
         self.parts.iter().any(key_set::has_prefixes)
     }
 
-    /// Returns the counted keys of `set` in `db`, or `None` unless `set` is a union of parts there.
+    /// Returns the key counts of `set` in `db`, or `None` unless `set` is a union of counted parts
+    /// in that database.
     pub(crate) fn sum(&self, set: &KeySet, db: u8) -> Option<KeyCount> {
         let tallies = self.counts.tallies(db)?;
         let mut parts = key_set::partition(set, &self.parts, db)?.into_iter();

@@ -11,7 +11,8 @@ pub(crate) struct Housekeeping {
     /// The next value of `floor`, and the timestamp at which that value was recorded.
     pub(crate) checkpoint: u64,
     pub(crate) checkpoint_ms: u64,
-    /// Where the removal of tombstones continues; `None` when all below the floor are gone.
+    /// The database and the bucket at which the removal of tombstones continues, or `None` once all
+    /// tombstones below `floor` are gone.
     pub(crate) sweep: Option<(u8, u16)>,
 }
 

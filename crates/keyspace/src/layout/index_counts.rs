@@ -53,8 +53,9 @@ pub(crate) struct IndexCounts {
 }
 
 impl IndexCounts {
-    /// Starts to count `parts` parts in each database that `is_divided`. Returns `None` if no
-    /// database is divided, because the rows of the databases then have all counts.
+    /// Starts to count the keys of `parts` disjoint subsets in each database for which `is_divided`
+    /// is true. Returns `None` if no database is divided, because each database's total key count
+    /// then suffices.
     pub(crate) fn start(
         parts: usize,
         is_divided: impl Fn(u8) -> bool,

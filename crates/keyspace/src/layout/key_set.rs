@@ -67,8 +67,8 @@ pub(crate) fn key_ranges(set: &KeySet, db: u8) -> (KeyRanges<'_>, KeyRanges<'_>)
 /// Returns the indexes of the disjoint `parts` that together have exactly the keys of `set` in
 /// `db`, if there are such parts. The sets may have different tables.
 pub(crate) fn partition(set: &KeySet, parts: &[KeySet], db: u8) -> Option<Vec<usize>> {
-    // No namespace table assigns a different namespace between two adjacent keys of this list, so
-    // these keys represent all others.
+    // In every namespace table, the namespace changes only at one of the range starts in `keys`, so
+    // checking these keys covers all other keys.
     let ranges = parts.iter().chain([set]).flat_map(|it| it.namespaces.prefixes().ranges(db));
     let keys = Vec::from_iter(ranges.map(|range| range.start));
     let slots_at = |of: &KeySet, key: &[u8]| {

@@ -32,8 +32,8 @@ enum ReplyBuffer {
     Pairs(Vec<(Reply, Reply)>, Option<Reply>),
 }
 
-/// A reply under construction. The keys and values of a map are pushed in turn. Elements count
-/// towards the read's memory limit alike in both forms.
+/// A reply under construction. The keys and values of a map are pushed in turn. An element counts
+/// the same towards the read's memory limit, whether or not the reply is encoded.
 pub(crate) struct ListReplyBuilder<'a> {
     copies: &'a ReplyArena,
     shape: ReplyShape,
@@ -92,7 +92,8 @@ impl<'a> ListReplyBuilder<'a> {
         (bytes <= ELEMENT_BYTES_MAX && encoder.bytes() < ENCODED_BYTES_MAX).then_some(encoder)
     }
 
-    /// Adds an uncounted element that can't be encoded. The whole reply becomes an ordinary one.
+    /// Adds an element that can't be encoded, without counting it towards the memory limit. An
+    /// encoded reply is first converted to an ordinary reply.
     #[inline]
     pub(crate) fn push_reply(&mut self, reply: Reply) {
         match &mut self.elements {

@@ -45,10 +45,12 @@ const EXPIRE_BYTES: usize = 8;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Encoding {
-    /// Depends on the value: a number, a short string or a long one; a small collection.
+    /// The reported encoding follows from the value: an integer, a short string, a long string or a
+    /// small collection.
     #[default]
     Auto = 0,
-    /// Never a number, like the result of INCRBYFLOAT.
+    /// Never reported as an integer encoding, even if the value looks like an integer. An example
+    /// is the result of INCRBYFLOAT.
     Text = 1,
     /// A string that was changed in place, by APPEND or SETRANGE; or a collection that was once
     /// large.

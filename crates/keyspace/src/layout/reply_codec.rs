@@ -112,8 +112,8 @@ pub fn decode(mut bytes: &[u8]) -> Option<Reply> {
     read(&mut bytes).filter(|_| bytes.is_empty())
 }
 
-/// Decodes the reply at the front of `input`. The reply's strings share the memory of a buffer
-/// that permits it.
+/// Decodes the reply at the front of `input`. The reply's strings share the memory of `input` if
+/// its buffer type supports that.
 pub fn read(input: &mut impl Buf) -> Option<Reply> {
     read_nested(input, LEVELS_MAX)
 }

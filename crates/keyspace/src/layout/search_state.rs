@@ -34,17 +34,20 @@ const IS_FOREIGN: u8 = 1;
 const HAS_WORDS: u8 = 2;
 const IS_UPGRADING: u8 = 4;
 
-/// The progress of an index's postings.
+/// The state of a search index: its document counts, and the progress of background indexing.
+///
+/// Each indexed document has a *listing*, a record with the document's validity and terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexProgress {
     /// The object ID of the index's records.
     pub(crate) object: u64,
-    /// The number of listings of valid documents.
+    /// The number of indexed documents that are valid.
     pub(crate) documents: u64,
-    /// The number of listings of documents with a value that does not fit its field's type.
+    /// The number of indexed documents with a value that does not fit its field's type.
     pub(crate) failures: u64,
-    /// Housekeeping drains this generation of the queue, while writes fill the next generation.
-    /// The queue's start thus only advances, and never reaches a disk engine's deleted records.
+    /// Housekeeping drains this generation of the queue of modified keys, while writes fill the
+    /// next generation. The queue's start thus only advances, and never reaches a disk engine's
+    /// deleted records.
     pub(crate) generation: u64,
     /// The key at which the queue starts in `generation`.
     pub(crate) queue_cursor: Bytes,
@@ -54,14 +57,14 @@ pub(crate) struct IndexProgress {
     pub(crate) scan_cursor: Option<Bytes>,
     /// A split has assigned the index to another group, but can still be reverted.
     pub(crate) is_foreign: bool,
-    /// `None` in an index of cluster format 5 whose upgrade has not begun.
+    /// The word statistics, or `None` in an index of cluster format 5 whose upgrade has not begun.
     pub(crate) words: Option<WordTotals>,
-    /// The key at which the upgrade continues. This key and all later keys have listings of cluster
-    /// format 5, even if they are written during the upgrade.
+    /// The key at which the index's upgrade to cluster format 6 continues. This key and all later
+    /// keys are indexed in format 5, even if they are written during the upgrade.
     pub(crate) upgrade_cursor: Option<Bytes>,
 }
 
-/// The totals of the listings that have a length.
+/// The number of documents whose words are indexed, and their total length in words.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WordTotals {
     pub(crate) documents: u64,
@@ -69,19 +72,20 @@ pub(crate) struct WordTotals {
 }
 
 impl IndexProgress {
-    /// Returns the first key whose listing has cluster format 5, unless the upgrade is complete.
+    /// Returns the lowest key whose document is still indexed in cluster format 5, or `None` if the
+    /// upgrade to format 6 is complete.
     pub(crate) fn format_5_from(&self) -> Option<&[u8]> {
         if self.words.is_some() { self.upgrade_cursor.as_deref() } else { Some(b"") }
     }
 
-    /// Returns the format of the listing of `key`.
+    /// Returns the format in which the terms of the document `key` are indexed.
     pub(crate) fn format_of(&self, key: &[u8]) -> TermFormat {
         let is_old = self.format_5_from().is_some_and(|first| first <= key);
         if is_old { TermFormat::Five } else { TermFormat::Six }
     }
 
-    /// Returns the oldest format among the listings, or `None` if documents that are not queued may
-    /// have no listing.
+    /// Returns the oldest format in which any document is indexed, or `None` if some documents may
+    /// be neither indexed nor queued for indexing.
     pub(crate) fn oldest_format(&self) -> Option<TermFormat> {
         let oldest = self.format_5_from().map_or(TermFormat::Six, |_| TermFormat::Five);
         self.scan_cursor.is_none().then_some(oldest)
@@ -111,7 +115,7 @@ impl IndexProgress {
         record
     }
 
-    /// Returns how many of the listings that have a length contain `word`.
+    /// Returns the number of documents whose indexed words include `word`.
     pub(crate) fn frequency(&self, reader: &dyn Reader, word: &[u8]) -> Result<u64, EngineError> {
         let Some(bytes) = reader.get(self.frequency_key(word).as_slice())? else { return Ok(0) };
         Decoder::new(&bytes).u64().ok_or_else(|| damaged("frequency of a word"))

@@ -107,7 +107,7 @@ pub fn may_supply(spec: &Spec) -> bool {
     }
 }
 
-/// True for the commands that have a [`push_of`].
+/// True for the commands for which [`push_of`] can return a result.
 fn may_push(command: Id) -> bool {
     is_move(command) || matches!(command, Id::Lpush | Id::Rpush | Id::Zadd | Id::Zincrby | Id::Xadd)
 }

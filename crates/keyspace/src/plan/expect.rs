@@ -45,7 +45,7 @@ impl Keyspace {
             if matches!(spec.family, Family::Hash | Family::List | Family::Set | Family::SortedSet)
                 || spec.id == Id::Xadd
             {
-                // Commands on one collection often follow each other.
+                // Consecutive commands often use the same collection, which needs only one hint.
                 if last.replace((db, args.at(1))) == last {
                     continue;
                 }

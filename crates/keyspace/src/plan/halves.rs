@@ -42,7 +42,7 @@ impl FrozenView {
         let (mut starts, mut sum) = (Vec::new(), 0_u128);
         for slot in slots.ranges().iter().cloned().flatten() {
             starts.push((slot, sum));
-            // The extra byte divides empty slots evenly.
+            // Count one extra byte per slot, so that empty slots are divided evenly too.
             sum += 1;
             for db in &databases {
                 sum += self.look(*db, |on| bytes_of_slot(on, slot, |_, _| true))?;

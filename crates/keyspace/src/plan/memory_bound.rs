@@ -168,7 +168,8 @@ impl Keyspace {
     /// keys. It is unknown for a large collection, whose record does not say how long the elements
     /// are.
     fn copied(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: KeySizes) -> u64 {
-        // A small collection may become a large one, and a short string a dense HyperLogLog.
+        // The allowance for each source key: in the result, a small collection may become a large
+        // one, and a short string a dense HyperLogLog.
         const SMALL_BYTES: u64 = 32 * 1024;
         let KeySizes::GrownBy(added) = sizes else { return UNKNOWN };
         let size = |at| match self.record_in_memory(db, args.at(at)) {

@@ -142,8 +142,8 @@ impl Keyspace {
         cancelled: Arc<AtomicBool>,
     ) -> impl FnOnce() -> Result<PlanResult, EngineError> + Send + use<> {
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
-        // Computing the result gets a third of the memory, because a sorted set member needs about
-        // twice as much in the pieces.
+        // Computing the result may use a third of the memory, because a sorted set member needs
+        // about twice as much memory in the STAGE.PUT pieces as during the computation.
         let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { bytes_max / 3 };
         let splitter =
             Arc::new(Mutex::new(CommandSplitter::new(object, bytes_max - gathered_bytes_max)));

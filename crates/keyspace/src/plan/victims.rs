@@ -27,8 +27,9 @@ use crate::store::usage::KeyHash;
 /// fit into one small log entry.
 const VICTIMS_MAX: u64 = 4096;
 const NAMES_BYTES_MAX: usize = 512 * 1024;
-/// Small data sets evict one key per this many bytes at once, but at least [`VICTIMS_MIN`]. While
-/// the entry is applied, each victim costs a copy of two tree leaves, which is about 5 KB.
+/// In a small data set, one log entry evicts at most one key per this many bytes of data, or
+/// [`VICTIMS_MIN`] keys if that is more. While the entry is applied, each evicted key costs a copy
+/// of two tree leaves, which is about 5 KB.
 const DATA_BYTES_PER_VICTIM: u64 = 128 * 1024;
 const VICTIMS_MIN: u64 = 1024;
 /// The smallest sample. Otherwise a sample has `maxmemory-samples` keys for each victim needed.

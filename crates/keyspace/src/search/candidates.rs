@@ -19,7 +19,8 @@ const BYTES_MIN: usize = 2 * 1024;
 pub(super) const OVERHEAD_BYTES: usize = 48;
 /// The memory for each candidate in a list of limited length. Longer keys shorten the list.
 const SHORT_CANDIDATE_BYTES: usize = 4 * OVERHEAD_BYTES;
-/// A count of all documents scans instead if more expired keys await their removal.
+/// A search that counts all documents falls back to a scan if more than this many expired keys
+/// await removal.
 const EXPIRED_KEYS_MAX: usize = 16 * 1024;
 /// A batch of a scan ends at this many records or bytes.
 const BATCH_RECORDS: usize = 64;
@@ -68,8 +69,8 @@ pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
     if condition { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }
 
-/// Returns sorted, distinct keys that include all settled matches of `plan`, or `None` if the
-/// postings cannot narrow the search enough.
+/// Returns sorted, distinct keys that include all matches of `plan` among the documents whose
+/// postings are up to date. Returns `None` if the postings cannot narrow the search enough.
 pub(super) fn of_plan(
     on: &ReadContext<'_>,
     state: &IndexProgress,
@@ -102,8 +103,8 @@ pub(super) fn unsettled(
     Ok(fits.then(|| list.into_distinct()))
 }
 
-/// Like [`unsettled`], but adds the keys that have expired or have an expired field. Their listings
-/// remain until housekeeping removes them.
+/// Like [`unsettled`], but adds the keys that have expired or have an expired field. Those keys
+/// stay in the index until housekeeping removes them.
 pub(super) fn unsettled_or_expired(
     on: &ReadContext<'_>,
     Index { schema, state }: &Index,
@@ -225,7 +226,8 @@ impl<'a> CandidateList<'a> {
         Ok(!self.state.has_queue || self.add_range(&start, end.as_slice(), end.as_slice().len())?)
     }
 
-    /// Adds records in which the key follows `header_bytes` and, in a posting, the term.
+    /// Adds the document keys of the index records from `start` to `end`. In each record key, the
+    /// document key follows `header_bytes` bytes and, in a posting, the term.
     fn add_range(
         &mut self,
         start: &KeyBuf,

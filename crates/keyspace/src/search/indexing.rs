@@ -15,8 +15,9 @@ use crate::store::{Store, first_keys};
 
 /// The number of queue records that one seek reads.
 const BATCH_KEYS: usize = 32;
-/// The most work of the scan in one step, from cluster format 6. A larger step is meant to keep up
-/// with the writes to the index, and must not slow down other writes while a scan is in progress.
+/// The maximum work of an index's scan in one step, from cluster format 6 on. A step with a larger
+/// budget is meant to keep up with the writes to the index, and must not slow down other writes by
+/// spending that budget on the scan.
 const SCAN_RECORDS_MAX: u64 = 4096;
 
 /// The limits of one indexing step, which the leader chooses. The default step does nothing.
@@ -47,9 +48,9 @@ impl IndexingLimits {
 /// A pass over all keys under the prefixes of an index.
 #[derive(Clone, Copy)]
 enum Scan {
-    /// Indexes the keys that may have no listing.
+    /// Indexes the keys that may not have been indexed yet.
     Initial,
-    /// Replaces the listings of cluster format 5.
+    /// Reindexes the documents that were indexed in cluster format 5.
     Upgrade,
 }
 
@@ -103,7 +104,8 @@ pub(crate) fn update(
         budget = step.budget + beyond_scan;
         step.store.put_index(step.index)?;
     }
-    // The leader enlarges its housekeeping steps in proportion to this count.
+    // The leader enlarges its housekeeping steps in proportion to `puts`, so exclude the records
+    // that indexing has written.
     store.puts = client_puts;
     Ok(())
 }
@@ -123,7 +125,8 @@ impl Indexer<'_> {
         {
             let schema = &self.index.schema;
             for (key, _) in candidates::scan_from(self.store.engine(), physical, schema, &cursor)? {
-                // Order matters: the upgrade's cursor selects the format of the listing.
+                // Order matters: the upgrade's cursor selects the format in which the key is
+                // indexed.
                 *scan.cursor(&mut self.index.state) = Some(candidates::successor(&key).into());
                 self.update_key(&key)?;
                 if self.budget == 0 {
@@ -159,7 +162,7 @@ impl Indexer<'_> {
         Ok(())
     }
 
-    /// Makes the listing and the postings of `key` match its current value.
+    /// Updates the postings of `key` and its stored list of terms to match the key's current value.
     fn update_key(&mut self, key: &[u8]) -> Result<(), EngineError> {
         let Self { store, index, .. } = self;
         let per_record = 1 + records_in(key.len());
@@ -177,7 +180,8 @@ impl Indexer<'_> {
         let state = &mut index.state;
         let old = DocumentTerms::load(store.engine(), state, key)?;
         if self.is_full && new.is_some() && old != new {
-            // Searches scan until there is space again, and the initial scan has covered this key.
+            // The store is full, so leave the key to the initial scan. Searches use no postings
+            // until there is space again and that scan has covered this key.
             let key = Bytes::copy_from_slice(key);
             state.scan_cursor = state.scan_cursor.take().into_iter().chain([key]).min();
             new = None;
@@ -212,7 +216,8 @@ impl Indexer<'_> {
         for term in new {
             let length = [u8::try_from(term.len()).expect("terms are truncated")];
             let record = state.posting_key(term, key);
-            // A listing does not show whether a vector has changed.
+            // Always rewrite a vector's posting, because the terms do not show whether the vector
+            // has changed.
             if let Some(sketch) = sketches.get(term) {
                 store.put_copy(record.as_slice(), &[length.as_slice(), sketch].concat())?;
             } else if !old.contains(term) {

@@ -46,7 +46,8 @@ pub(super) fn info(on: &ReadContext<'_>, request: &Request<'_>) -> CommandResult
     let definition = &index.schema.definition;
     on.budgeted.spend_bytes(definition.fields().len() as u64, 0)?;
     let current = current_counts(on, index)?;
-    // An upgrade does not count, because it can pause, and programs wait for `indexing` to be 0.
+    // The upgrade of an index's format does not count as indexing, because an upgrade can pause,
+    // and clients wait for `indexing` to be 0.
     let is_indexing = current.is_none() || index.state.scan_cursor.is_some();
     let IndexProgress { documents, failures, .. } = *current.as_ref().unwrap_or(&index.state);
     // The number of keys under the prefixes is unknown, so the progress is a lower bound.
@@ -87,7 +88,7 @@ fn current_counts(
     on: &ReadContext<'_>,
     index: &Index,
 ) -> Result<Option<IndexProgress>, EngineError> {
-    // The counts do not depend on the words, which would cost the most work.
+    // Skip the words: the document counts do not depend on them, and they would cost the most work.
     let mut state = IndexProgress { words: None, ..index.state.clone() };
     let Some(keys) = candidates::queued(on, &state)? else { return Ok(None) };
     for key in keys {

@@ -39,7 +39,7 @@ pub(super) struct DocumentTerms {
 /// The result of indexing one document.
 pub(super) struct IndexResult {
     pub(super) listing: DocumentTerms,
-    /// The sketch for each term of a vector.
+    /// The sketch (a low-precision copy) of each vector, by the term of the vector's field.
     pub(super) sketches: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The work in records.
     pub(super) records: u64,
@@ -92,7 +92,7 @@ impl IndexResult {
                 let values = terms.iter().map(|it| term(it.field, &it.bytes));
                 values.chain(sketches.keys().cloned()).collect()
             }
-            // Every error is an exceeded limit.
+            // The document is too large to index. Every error here means that a limit was exceeded.
             Ok(_) | Err(_) => BTreeSet::from([OVERSIZED_TERM.to_vec()]),
         };
         Ok(Self { listing: DocumentTerms { is_valid, length: None, terms }, sketches, records })
@@ -111,7 +111,7 @@ impl IndexResult {
         })?;
         let words = match words {
             Ok(words) if words.terms.len() * key.len() <= KEY_COPIES_BYTES_MAX => words,
-            // Every error is an exceeded limit.
+            // The text is too large to index. Every error here means that a limit was exceeded.
             Ok(_) | Err(_) => WordTerms::oversized(),
         };
         let mut terms = words.terms.iter().map(|it| term(WORDS_POSITION, it)).collect();

@@ -186,8 +186,8 @@ fn documents(
     )))
 }
 
-/// Validates a document as a search does, and subtracts the work from `records_left`. The
-/// document's listing does not suffice, because indexing stops early in a large document.
+/// Validates a document as a search does, and subtracts the work from `records_left`. The validity
+/// that the index stores does not suffice, because indexing stops early in a large document.
 fn is_valid(
     on: &WriteContext<'_>,
     schema: &Schema,

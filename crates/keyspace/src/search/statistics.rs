@@ -21,12 +21,13 @@ use crate::layout::space;
 
 /// A search corrects the statistics for at most this many queued keys, and as many unscanned keys.
 const KEYS_MAX: usize = 1024;
-/// The number of texts that are too large for postings, and of unscanned keys if the postings
-/// narrow the search. Such a search must remain cheap.
+/// The correction reads at most this many documents whose text is too large for postings. The same
+/// limit applies to unscanned keys if the postings narrow the search, because such a search must
+/// remain cheap.
 const SAMPLED_KEYS: usize = 16;
 /// The correction also ends after this much work, in records.
 const RECORDS_MAX: u64 = 64 * 1024;
-/// Decoding a term of a listing costs as much as this many steps of pattern matching.
+/// Decoding one of a document's stored terms costs as much as this many steps of pattern matching.
 const LISTED_TERM_STEPS: usize = 8;
 
 pub(super) fn complete(
@@ -66,7 +67,8 @@ pub(super) fn complete(
     Ok(statistics)
 }
 
-/// Returns the first of the keys whose words may be missing from the statistics, or outdated.
+/// Returns a limited number of the keys whose words may be missing from the statistics or outdated
+/// there: the first unscanned keys, queued keys and oversized documents.
 fn unindexed_keys(
     on: &ReadContext<'_>,
     index: &Index,

@@ -27,11 +27,13 @@ use crate::layout::search_state::term;
 use crate::layout::space;
 use crate::types::hash::expiry::ExpiredFields;
 
-/// A walk of numbers remembers the keys that it has offered. Beyond this size, the search scans.
+/// A search that reads a numeric field's postings in order remembers the keys that it has offered
+/// to the collector. If those keys exceed this size, the search scans all documents instead.
 const WALKED_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// A search reads the documents on its shortlist when the list has this size.
+/// A vector search reads the documents on its shortlist of candidates when the list exceeds this
+/// size.
 const SHORTLIST_BYTES_MAX: usize = 64 * 1024;
-/// A scan of sketches checks for an interrupt after this many bytes.
+/// A scan of vector sketches (low-precision copies) checks for an interrupt after this many bytes.
 const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
 
 /// Executes a search whose `statistics` are complete.
@@ -76,7 +78,8 @@ struct SearchExecutor<'a> {
     on: &'a ReadContext<'a>,
     index: &'a Index,
     collector: Collector<'a>,
-    /// The keys that their sketches have not excluded so far, each with its least distance.
+    /// The keys that may still be among the results of a vector search, each with the lower bound
+    /// of its distance that the vector's sketch gives.
     shortlist: Vec<(f64, Vec<u8>)>,
     shortlist_bytes: usize,
 }
@@ -97,7 +100,8 @@ impl SearchExecutor<'_> {
         Ok(())
     }
 
-    /// Offers `key` later, unless the sketch in its `posting` excludes the key.
+    /// Adds `key` to the shortlist, unless the vector sketch in its `posting` shows that the key is
+    /// too far away.
     fn add_to_shortlist(&mut self, key: &[u8], posting: &[u8]) -> Result<(), EarlyExit> {
         let distance_min = self.collector.distance_min(posting.get(1..).unwrap_or_default());
         if self.collector.excludes(distance_min) {
@@ -108,7 +112,8 @@ impl SearchExecutor<'_> {
         if self.shortlist_bytes > SHORTLIST_BYTES_MAX { self.offer_shortlist() } else { Ok(()) }
     }
 
-    /// Offers the nearest keys first, whose distances then exclude most of the other keys.
+    /// Offers the shortlist to the collector, nearest keys first, so that their distances exclude
+    /// most of the other keys.
     fn offer_shortlist(&mut self) -> Result<(), EarlyExit> {
         let mut shortlist = std::mem::take(&mut self.shortlist);
         self.shortlist_bytes = 0;
@@ -157,7 +162,8 @@ impl SearchExecutor<'_> {
         Ok(())
     }
 
-    /// Offers the settled keys among `keys`, unless the sketch of `vector_field` excludes them.
+    /// Offers `keys` to the collector, except the `unsettled` keys, and keys whose sketch of
+    /// `vector_field` shows that they are too far away.
     fn offer_candidates(
         &mut self,
         keys: &[Vec<u8>],
@@ -179,7 +185,8 @@ impl SearchExecutor<'_> {
         Ok(())
     }
 
-    /// Offers each settled key that has a vector in `field`, unless its sketch excludes the key.
+    /// Offers each key with a vector in `field` to the collector, except the `unsettled` keys, and
+    /// keys whose sketch shows that they are too far away.
     fn scan_sketches(&mut self, field: usize, unsettled: &[Vec<u8>]) -> Result<(), EarlyExit> {
         self.require_budget_for_all()?;
         let on = self.on;
@@ -229,8 +236,8 @@ impl SearchExecutor<'_> {
         Ok(is_final.then(|| Results { total, ..self.collector.finish() }))
     }
 
-    /// Offers the keys in a numeric field's postings, except for those that have been `offered`.
-    /// Returns true if the rows became final before the end of the postings.
+    /// Offers the keys in a numeric field's postings to the collector, except the keys in
+    /// `offered`. Returns true if the result page was complete before the end of the postings.
     fn walk_numbers(
         &mut self,
         field: usize,

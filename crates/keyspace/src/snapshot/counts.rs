@@ -18,7 +18,8 @@ pub struct KeyCounts {
     pub versioned_keys: Option<u64>,
 }
 
-/// The size and identity of one logical database, from which two states reveal a loss of keys.
+/// The key count and identity of one logical database. Comparing these values between two states
+/// reveals a loss of keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseCounts {
     /// The physical ID. A flush assigns a new ID, and SWAPDB moves the ID with the keys.
@@ -37,8 +38,8 @@ pub struct GroupCounts {
 }
 
 impl GroupCounts {
-    /// Reads the census from the `start` of a stream, which must include the second record, the
-    /// databases record.
+    /// Reads the key counts from the `start` of a snapshot stream. `start` must include the
+    /// stream's second record, which describes the databases.
     ///
     /// # Errors
     /// The stream is malformed.
@@ -92,13 +93,13 @@ impl CountsReader {
         Ok(())
     }
 
-    /// Returns true once later pieces cannot change the census.
+    /// Returns true once the rest of the stream cannot change the key counts.
     pub fn is_complete(&self) -> bool {
         self.versioned_keys.is_some()
     }
 
-    /// Returns the census of the pieces so far. Until the stream has reached the cache list, a
-    /// database that is entirely a cache counts as an ordinary database.
+    /// Returns the key counts according to the stream so far. Until the stream has reached the
+    /// cache list, a database that is entirely a cache counts as an ordinary database.
     pub fn census(&self) -> GroupCounts {
         let Some(databases) = &self.databases else { return GroupCounts::default() };
         let keys = databases.rows().map(|(_, row)| row.keys).fold(0, u64::saturating_add);
@@ -118,8 +119,9 @@ impl Keyspace {
 fn census_of(databases: &Databases) -> Vec<DatabaseCounts> {
     let mut census = Vec::new();
     for (db, row) in databases.rows() {
-        // Unlike eviction, treat a key as a cache key only if it is known to be one: an empty list
-        // names no cache, and an unfinished count covers only the keys that it has passed.
+        // Unlike eviction, treat a key as a cache key only if it is known to be one. With an empty
+        // cache list, no key is a cache key. While housekeeping is still counting the cache keys,
+        // only the keys counted so far are.
         let counted = databases.cache_counts.as_ref().and_then(|it| it.tallies(db)?.first());
         let cached = match counted {
             Some(tally) => tally.keys,

@@ -78,8 +78,8 @@ impl SnapshotMerger {
         root.begin_beyond(EntryContext { index, timestamp_ms: 0, seed: 0 });
         let store = &mut root.store;
         store.drop_indexes(&|_| true)?;
-        // The memory limit is the root group's share, which would evict the shards' scripts and
-        // requests. The new leader stores its own limit.
+        // Delete the memory limit too: it is only the root group's share, and would evict the
+        // shards' scripts and idempotency records. The new leader stores its own limit.
         for prefix in [
             system_space::garbage_prefix(),
             system_space::orphan_prefix(),
@@ -180,7 +180,8 @@ impl SnapshotMerger {
                 "a shard counts {counted_keys} keys, but stores {copied_keys} keys that it owns"
             )));
         }
-        // Order matters: an index that existed earlier would have queued all of its keys again.
+        // Order matters: add the search indexes after the keys, or copying the keys would have
+        // queued all of them for indexing again.
         let target = &mut self.target;
         for index in indexes {
             let key = system_space::index_schema_key(&index.schema.record_name);
@@ -189,7 +190,7 @@ impl SnapshotMerger {
             target.keyspace.store.put(key.as_slice(), schema.into_bytes())?;
             target.keyspace.store.put_index(index)?;
         }
-        // Only the objects without elements are left.
+        // Delete the remaining ID mappings, which belong to objects without element records.
         let renumbered = space::sub(RENUMBERED, b"");
         while target.keyspace.store.delete_first(&renumbered, DELETED_MAX)? > 0 {
             target.next_entry()?;

@@ -219,8 +219,8 @@ impl ChangeStream {
         }
     }
 
-    /// False after an item was lost, until the gap is taken. Otherwise later items would come
-    /// before the gap.
+    /// True if another item fits. After an item was lost, this stays false until the items and
+    /// their `Gap` are collected. Otherwise later items would come before the `Gap`.
     fn has_space(&self, key_bytes: usize) -> bool {
         self.lost.is_none()
             && self.items.len() < ITEMS_MAX
@@ -238,8 +238,9 @@ impl ChangeStream {
         (self.key_bytes, self.lost) = (mark.key_bytes, mark.lost);
     }
 
-    /// Moves the items since `second` in front of those since `first`. This is for a command that
-    /// writes in one order here, while Redis publishes its events in another.
+    /// Moves the items recorded since `second` in front of the items between `first` and `second`.
+    /// This is for a command whose writes happen in a different order than Redis publishes its
+    /// events.
     pub(crate) fn exchange(&mut self, first: ChangePosition, second: ChangePosition) {
         if let Some(both) = self.items.get_mut(first.items..) {
             both.rotate_left(second.items - first.items);

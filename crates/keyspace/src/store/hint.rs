@@ -9,8 +9,8 @@ use crate::layout::space::KeyBuf;
 /// The maximum number of keys for which [`crate::Keyspace::expect`] sends hints.
 pub const EXPECTED_MAX: usize = 16;
 
-/// True when a command that has reached its `nth` key should give a hint about the next ones. The
-/// caller has already done that for the first ones.
+/// True when a command that has reached its `nth` key should send a prefetch hint for its next
+/// keys. For a command with few keys, the hint that precedes the command suffices.
 pub(crate) fn is_worth_it(nth: usize, args: Args<'_>) -> bool {
     nth.is_multiple_of(EXPECTED_MAX) && args.len() > EXPECTED_MAX + 1
 }

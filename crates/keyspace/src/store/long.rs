@@ -10,7 +10,8 @@ use crate::layout::space::damaged;
 use crate::store::long_hash::RecordChange;
 use crate::store::meter::records_in;
 
-/// A string of this length is always patched, and a shorter one is rewritten when it grows.
+/// A string of at least this length is always modified in place. A shorter string is rewritten when
+/// it grows.
 const LONG_BYTES: usize = 16 * 1024;
 /// From this cluster format on, the digest covers a change instead of the whole changed string, and
 /// a long string keeps space for an expiry.
@@ -36,8 +37,8 @@ impl Store {
         }
     }
 
-    /// True if a change of the string `old` that leaves it with `bytes` must be a
-    /// [`Store::splice`].
+    /// True if a change that leaves the string `old` with a length of `bytes` must be made in
+    /// place, with [`Store::splice`].
     pub(crate) fn must_splice(&self, old: &Record<'_>, bytes: usize) -> bool {
         let is_medium = bytes >= MEDIUM_BYTES && bytes == old.payload_len();
         old.is_long_string() || (is_medium && self.system.format >= MEDIUM_FORMAT)

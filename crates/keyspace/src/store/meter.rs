@@ -194,8 +194,8 @@ impl WorkMeter {
         Ok(())
     }
 
-    /// Counts a write of `bytes`. They are already copied, so their size can only cause later work
-    /// to be refused.
+    /// Counts a write of `bytes`. The bytes are already copied, so their size never aborts this
+    /// write, and can only cause later work to be refused.
     #[inline]
     fn spend_write(&self, bytes: usize) -> Result<(), EngineError> {
         self.spend(1)?;

@@ -23,7 +23,8 @@ use crate::layout::{staged, system_space, versioned_state};
 pub(crate) struct SystemRecords {
     /// The cluster format in effect.
     pub(super) format: u64,
-    /// The memory limit from which [`super::shares`] computes the shares of the system's tables.
+    /// The memory limit from which [`super::shares`] computes the memory for the idempotency table
+    /// and the stored scripts.
     pub(crate) memory_limit: u64,
     /// The eviction settings and the key usage table.
     pub(crate) eviction: EvictionState,

@@ -208,8 +208,8 @@ impl AccessTable {
         seconds: Option<u64>,
         counter: Option<u8>,
     ) {
-        // Half of the greatest age that a cell can hold, so that the key can age without wrapping
-        // around.
+        // The maximum idle time that is restored. It is half of the greatest age that a cell can
+        // hold, so that the key can age further without wrapping around.
         const STEPS_MAX: u32 = u32::MAX / 2;
         match (self.counts, seconds, counter) {
             (true, _, Some(counter)) => self.put(self.used_now(hash, counter)),

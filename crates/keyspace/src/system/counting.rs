@@ -14,8 +14,9 @@ use crate::store::Store;
 /// the slot of a key is computed from all its bytes.
 pub(crate) const KEY_BYTES: usize = 256;
 
-/// Counts about `budget` records. Returns false if there was nothing to count. The caches come
-/// first, because eviction finds few victims until their count is complete.
+/// Counts about `budget` records. Returns false if there was nothing to count. The cache keys are
+/// counted before the keys of a split, because eviction finds few victims until the count of cache
+/// keys is complete.
 pub(crate) fn housekeep(store: &mut Store, budget: usize) -> Result<bool, EngineError> {
     let databases = store.system.databases.get();
     if databases.is_counting_caches()

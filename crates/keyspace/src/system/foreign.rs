@@ -41,7 +41,8 @@ const VALUE_BYTES: usize = 2048;
 pub(crate) fn count_keys(store: &mut Store, parts: &[KeySet]) {
     let databases = store.system.databases.get();
     let started = databases.start_split_counts(parts);
-    // Rewriting the record changes the digest, so these cases must stay as in cluster format 4.
+    // Rewriting the databases record changes the digest, so the cases in which the record is left
+    // unchanged must stay the same as in cluster format 4.
     let is_unchanged = match &databases.counts {
         Some(old) => started.as_ref().is_some_and(|new| new.parts == old.parts),
         None => parts.is_empty(),
@@ -51,7 +52,8 @@ pub(crate) fn count_keys(store: &mut Store, parts: &[KeySet]) {
     }
 }
 
-/// Returns the keys of `set` in each database. What was not counted before is counted now.
+/// Returns the key counts of `set` in each database. Counts the keys immediately if housekeeping
+/// has not counted them.
 fn tallies_of(store: &Store, set: &KeySet) -> Result<Vec<KeyCount>, EngineError> {
     let databases = store.system.databases.get();
     let sum = |split: Option<&SplitCounts>| -> Option<Vec<KeyCount>> {

@@ -32,12 +32,13 @@ use crate::layout::system_space;
 use crate::store::Store;
 use crate::system::scripts::{self, SHA_DIGITS};
 
-/// The kinds of records.
+/// The kinds of records: a library's list of functions, a library's code, and a single function.
 const LISTING: u8 = 1;
 const CODE: u8 = 2;
 const FUNCTION: u8 = 3;
 
-/// The arguments of FUNCTION.PUT for one library: name, SHA-1, code, listing.
+/// The number of arguments of FUNCTION.PUT for one library: name, SHA-1, code and list of
+/// functions.
 const LIBRARY_ARGS: usize = 4;
 /// The memory of a function in the reply of FUNCTION LIST, besides its texts.
 const LISTED_BYTES: usize = 16 * size_of::<Reply>();
@@ -138,15 +139,15 @@ pub(crate) fn libraries(reader: &dyn Reader) -> Result<Vec<Bytes>, EngineError> 
     Ok(all(reader, CODE)?.into_iter().map(|(_, code)| code).collect())
 }
 
-/// A function in a listing.
+/// An entry in a library's stored list of functions.
 struct ListedFunction<'a> {
     name: &'a [u8],
     flags: &'a [u8],
     description: Option<&'a [u8]>,
 }
 
-/// The functions of a listing, one at a time, so that the work for each is counted before the next.
-/// A malformed function yields `None`.
+/// Decodes a library's list of functions one function at a time, so that the work for each is
+/// counted before the next. A malformed function yields `None`.
 fn listed(listing: &[u8]) -> impl Iterator<Item = Option<ListedFunction<'_>>> {
     fn next<'a>(decoder: &mut Decoder<'a>) -> Option<ListedFunction<'a>> {
         let name = decoder.slice().filter(|name| name.len() <= FUNCTION_NAME_BYTES_MAX)?;

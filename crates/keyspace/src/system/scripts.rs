@@ -198,7 +198,7 @@ fn put_script(
     store.put(system_space::script_key(sha).as_slice(), value.into())
 }
 
-/// Gives a script the next number of `shelf`.
+/// Stores a script at the end of the eviction queue `shelf`, with the queue's next number.
 fn append(
     store: &mut Store,
     (shelf, origin): (&mut EvictionQueue, ScriptOrigin),
@@ -216,7 +216,8 @@ fn append(
     store.put(system_space::script_order_key(origin as u8, number).as_slice(), order.into())
 }
 
-/// Removes scripts until `shelf` has space for `more`.
+/// Evicts scripts until the queue `shelf` has space for `more`, which is a number of scripts and
+/// their total size.
 fn make_space(
     store: &mut Store,
     (shelf, origin): (&mut EvictionQueue, ScriptOrigin),

@@ -41,8 +41,8 @@ const SILENCE_MS_MAX: u64 = 2 * 60 * 1000;
 /// The maximum number of staged objects that one round of housekeeping drops.
 const DROPPED_MAX: usize = 64;
 
-/// Arguments of STAGE.PUBLISH. The commands with a piece have the first two, and the other commands
-/// the first.
+/// The argument positions of STAGE.PUBLISH. STAGE.PUT and STAGE.APPEND also use the first two
+/// positions, and the other STAGE commands only `OBJECT`.
 const OBJECT: usize = 1;
 const PIECES: usize = 2;
 const COMMAND: usize = 3;
@@ -197,7 +197,8 @@ fn give_up(store: &mut Store, object: u64) -> Result<(), EngineError> {
     if bytes == 0 {
         return store.abandon(object);
     }
-    // A request's pieces are few and large. As garbage, they would count against the memory limit.
+    // Delete a request's pieces at once, because they are few and large. While waiting for
+    // housekeeping, they would count against the memory limit.
     store.system.staged_bytes -= bytes;
     (0..pieces).try_for_each(|it| store.delete(space::sub(object, &it.to_be_bytes()).as_slice()))
 }

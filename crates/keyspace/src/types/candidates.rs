@@ -166,7 +166,8 @@ impl Candidates {
         let [first, .., last] = self.members.as_slice() else { return Ok(false) };
         let (first, last) = (first.hash, last.hash);
         let worth = VISITS_PER_LOOKUP * self.members.len();
-        // Names can be chosen to crowd a range, so limit the visits as well as their estimate.
+        // A client can choose names whose hashes crowd into one range, so limit the actual number
+        // of visited elements as well as the estimated number.
         let mut visits_left = match &other.form {
             Storage::Packed { .. } => usize::MAX,
             Storage::Spread(spread) if spread.expected_between(first, last) > worth as u64 => {

@@ -29,20 +29,22 @@ pub(crate) struct TypeOps {
     pub(crate) read: Option<ReadHandler>,
     /// Returns the reply of OBJECT ENCODING.
     pub(crate) encoding: fn(&Record<'_>) -> &'static str,
-    /// Returns the auxiliary records that a large value with this object ID has in addition to its
-    /// elements. A type whose elements share records also returns their tag.
+    /// Returns the tags and counts of the auxiliary records that a large value with this object ID
+    /// has in addition to its elements. A type that stores several elements per record also returns
+    /// the tag and count of its element records.
     pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> ReadResult<RecordTags>,
     /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should reply in the same
     /// form as a stream.
     pub(crate) content: fn(&ReadContext<'_>, &Record<'_>) -> CommandResult,
     pub(crate) rdb: rdb::Kind,
-    /// The number of elements that the value has in an RDB file; `None` if its outline is known
-    /// only after reading its pieces.
+    /// Returns the number of elements that the value has in an RDB file, or `None` if the export
+    /// must first read the whole value to compute the counts that precede the elements.
     pub(crate) rdb_elements: fn(&dyn Reader, &Record<'_>) -> ReadResult<Option<u64>>,
-    /// The next piece, which may be empty; `None` after the last.
+    /// Returns the next chunk of the value for an RDB export, or `None` after the last chunk. A
+    /// chunk may be empty.
     pub(crate) next_piece:
         fn(&mut Cursor, &dyn Reader, &Record<'_>) -> ReadResult<Option<ValuePiece>>,
-    /// After the last piece: the next part of a consumer group.
+    /// Returns the next part of a stream's consumer groups, once `next_piece` has returned `None`.
     pub(crate) next_group_part:
         fn(&mut Cursor, &dyn Reader, &Record<'_>) -> ReadResult<Option<GroupPart>>,
     /// True if a client may restore these elements. `restore` detects other errors before it

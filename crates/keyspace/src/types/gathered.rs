@@ -121,11 +121,11 @@ impl MemberBuffer {
 
     /// The first half of [`MemberBuffer::unite`], which leaves the names in place.
     fn remove_repeats(&mut self, join: impl Fn(f64, f64) -> f64) {
-        /// Marks a repeated member. No name begins there.
+        /// The `start` value that marks a duplicate member. No name begins at this offset.
         const REPEATED: usize = usize::MAX;
         let (members, names) = (&mut self.members, &self.names);
         let mut order = Vec::from_iter(members.iter().map(|member| member.hash).zip(0_usize..));
-        // Each large set has added its members in this order, and a stable sort merges such runs.
+        // Each large set has added its members in hash order, and a stable sort merges such runs.
         order.sort_by_key(|(hash, _)| *hash);
         for group in order.chunk_by_mut(|one, other| one.0 == other.0) {
             if group.len() > 2 {

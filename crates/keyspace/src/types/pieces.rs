@@ -21,7 +21,8 @@ pub(crate) struct Cursor {
     pub(super) now: CommandTime,
 }
 
-/// The outline of a value; `None` if it is known only after reading the value's pieces.
+/// Returns the type and counts that an RDB file stores before a value's elements, or `None` if they
+/// can be computed only by reading the whole value.
 pub(crate) fn outline(
     reader: &dyn Reader,
     record: &Record<'_>,
@@ -52,7 +53,7 @@ impl Cursor {
         Ok(None)
     }
 
-    /// After the last piece: the next part of a consumer group.
+    /// Returns the next part of a stream's consumer groups. Call this after the value's last piece.
     pub(crate) fn next_group_part(
         &mut self,
         reader: &dyn Reader,

@@ -37,8 +37,8 @@ const TRIES_MAX: usize = 64;
 /// needed because the reply holds them all.
 pub(crate) const REPEATED_MAX: u64 = 1 << 20;
 
-/// The cost of drawing one element, in elements that a scan passes in the same time. It decides
-/// which of the two is used, and so which elements a seed selects.
+/// The cost of drawing one random element, as the number of elements that a scan passes in the same
+/// time. The cost decides whether a command draws or scans, and so which elements a seed selects.
 #[derive(Clone, Copy)]
 pub(crate) struct DrawCost(u64);
 

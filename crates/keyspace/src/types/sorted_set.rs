@@ -89,8 +89,8 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) ->
     reach().unwrap_or_default()
 }
 
-/// The keys of the two score index records of a large set that a command will probably remove and
-/// add for its last member. `old` is the value of that member's record by name.
+/// Predicts which score index records of a large set a command will remove and add for its last
+/// member, and returns their two keys. `old` is that member's current encoded score.
 pub(crate) fn places(
     set: &CollectionMeta,
     id: Id,

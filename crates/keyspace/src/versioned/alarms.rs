@@ -13,7 +13,8 @@ use crate::context::number;
 use crate::context::stop::CommandResult;
 use crate::layout::system_space;
 
-/// The limit is above `MEMBERS_MAX`, because an alarm stays when its member is removed.
+/// The maximum number of alarms. It exceeds `MEMBERS_MAX`, because an alarm stays when its member
+/// is removed.
 const ALARMS_MAX: usize = 2 * MEMBERS_MAX;
 
 /// The members that the stored record names.

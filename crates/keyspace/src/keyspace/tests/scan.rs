@@ -166,7 +166,8 @@ fn a_scan_alternating_between_current_and_version_0_1_0_cursors_finds_every_key(
         let Reply::Array(parts) = play.apply(&words(&line)) else { panic!("{line}: no list") };
         as_page(&parts)
     });
-    // One in a hundred of the finer cursors looks as if a client had converted it to a double.
+    // About one in a hundred cursors of Quorate 0.1.0 looks as if a client had converted it to a
+    // double, so a few keys may be returned twice.
     assert!(found.len() <= keys.len() + 5, "{} of {}", found.len(), keys.len());
     found.dedup();
     assert_eq!(found, keys);

@@ -26,7 +26,8 @@ pub(super) struct CommandSplitter {
 }
 
 impl CommandSplitter {
-    /// A cutter for `object`, whose pieces may take `bytes_max` of memory together.
+    /// Creates a splitter for the staged collection `object`. All pieces together may use
+    /// `bytes_max` of memory.
     pub(super) fn new(object: u64, bytes_max: usize) -> Self {
         let (object, pieces) = (object.to_string(), VecDeque::new());
         Self { object, bytes_max, pieces, closed_bytes: 0, open: (Vec::new(), 0) }

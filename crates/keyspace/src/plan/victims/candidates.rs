@@ -140,7 +140,8 @@ impl<'a, 'r> Candidates<'a, 'r> {
         })
     }
 
-    /// Draws the keys in this share of each slot's hashes, which are random whatever the names are.
+    /// Draws the keys whose hashes lie in a range that covers `share` of each slot. The hashes are
+    /// evenly distributed whatever the key names are.
     pub(super) fn draw_by_slots(&mut self, db: u8, share: Fraction) -> Result<(), EngineError> {
         let physical = self.on.databases.row(db).physical;
         let width = u128::from(HASHES) * u128::from(share.count) / u128::from(share.of);

@@ -66,7 +66,8 @@ fn victims(play: &TestKeyspace, rounds: u32, rng: &mut TestRng) -> Vec<u64> {
     (0..rounds).flat_map(round).map(|(_, key)| number_of(&key)).collect()
 }
 
-/// Each group must have its share of `numbers`, give or take a half: seven standard deviations.
+/// Asserts that each group of keys occurs in `numbers` within 50 % of the mean, which is seven
+/// standard deviations.
 #[track_caller]
 fn assert_even(numbers: &[u64], case: &str) {
     let mut counts = BTreeMap::from_iter((0..GROUPS).map(|group| (group, 0)));
@@ -91,8 +92,8 @@ fn every_key_with_a_time_to_live_has_the_same_chance_whatever_the_deadlines() {
             set_policy(&mut play, "volatile-random");
             assert_even(&victims(&play, 60, rng), name);
 
-            // Use the fifth of the keys that expires first. With a fair sample, none of them is
-            // evicted.
+            // Access the fifth of the keys that expires first. With a fair sample, none of those
+            // keys is evicted.
             for (policy, usage) in [
                 ("volatile-lru", "GET #"),
                 ("volatile-lfu", "GET #"),

@@ -189,7 +189,8 @@ fn merged_shards_equal_an_unsplit_keyspace_although_their_object_ids_collide() {
         let renumbered = space::sub(RENUMBERED, b"");
         assert!(records(merged.keyspace.engine(), renumbered.as_slice()).is_empty());
 
-        // Both expiry indexes work, and exactly the destroyed groups' records are cleared.
+        // Both expiry indexes work, and housekeeping clears exactly the records of destroyed
+        // consumer groups.
         let mut reference = copy_of(&whole, self::engine());
         let counts = [&mut merged, &mut reference].map(|play| {
             run(play, "wait 1000000");

@@ -31,8 +31,8 @@ struct DryRunMemory {
     /// An upper bound for what the engine holds. Asking the engine after each record would be too
     /// slow.
     written: Cell<u64>,
-    /// How much long strings have grown. It is counted here because the engine of a dry run does
-    /// not allocate the gaps.
+    /// The bytes by which long strings have grown. They are counted here because the engine of a
+    /// dry run does not allocate the zero padding of an extended string.
     extended: u64,
     /// Bytes of values from the disk that were patched or renamed. Applying the entry will hold
     /// them whole in memory.
@@ -115,7 +115,8 @@ impl MeteredEngine {
         }
     }
 
-    /// Counts a reply that stays in memory, or what the current command gathers.
+    /// Counts `bytes` towards a dry run's memory, for a reply that stays in memory or for data that
+    /// the current command collects.
     pub(crate) fn keep_reply(&self, bytes: usize) -> Result<(), EngineError> {
         self.memory.as_ref().map_or(Ok(()), |memory| self.hold(memory, &memory.replies, bytes))
     }

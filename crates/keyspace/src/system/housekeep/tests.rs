@@ -128,8 +128,8 @@ fn tombstones_are_swept_incrementally_after_two_retention_windows() {
     assert!((2_800..=3_000).contains(&all), "{all}");
     play.now_ms += TOMBSTONE_WINDOW_MS;
     assert!(play.keyspace.housekeeping_due(play.now_ms).unwrap());
-    // This round sets the checkpoint after the tombstones, and the previous checkpoint becomes the
-    // floor.
+    // This round sets a checkpoint above the revisions of all tombstones. The floor only rises to
+    // the previous checkpoint, so no tombstone is removed yet.
     while housekeep(&mut play, 0, 0).more {}
     assert_eq!(tombstones(&play), all);
     play.run("SET young v");

@@ -33,7 +33,7 @@ fn a_script_is_found_by_its_sha1_in_either_case_until_all_are_flushed() {
     assert_eq!(play.say("SCRIPT.FLUSH"), "OK");
     assert_ne!(play.keyspace.digest(), before);
     assert_eq!(there(&play, 0xab), None);
-    // Only the counts are left.
+    // Only the record with the script counters is left.
     assert_eq!(records(play.keyspace.engine(), &[1, 0x21]).len(), 1);
     audit(&play.keyspace);
 }

@@ -121,7 +121,7 @@ fn a_shard_ignores_a_late_or_outdated_update_from_the_root_group() {
     }
     put_user(&mut root, "ann", "off");
     let first = difference(&mut root, &mut shard);
-    // This difference is computed for the empty shard, so it does not delete the user.
+    // `late` is computed while the shard has no users yet, so it does not delete the user.
     root.say("ACL.DELETE ann");
     let late = difference(&mut root, &mut shard);
     let whole = apply(&mut shard, first);

@@ -147,7 +147,7 @@ fn string_and<'a, T>(
     on.find_string(args.at(1))?.map(|string| Ok((string, bounds?))).transpose()
 }
 
-/// The range of BITCOUNT.
+/// Parses the range arguments of BITCOUNT.
 fn counted(on: &ReadContext<'_>, args: Args<'_>) -> Bounds<i64> {
     match args.len() {
         2 => return Ok((0, -1, Unit::Bytes)),
@@ -175,7 +175,7 @@ pub(super) fn bitcount(on: &ReadContext<'_>, args: Args<'_>) -> CommandResult {
     Ok(Reply::Int(i64::try_from(ones).unwrap_or(i64::MAX)))
 }
 
-/// The range of BITPOS.
+/// Parses the range arguments of BITPOS.
 fn searched(args: Args<'_>) -> Bounds<Option<i64>> {
     if args.len() > 6 {
         return Err(Reply::syntax().into());

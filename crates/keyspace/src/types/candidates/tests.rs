@@ -33,7 +33,8 @@ fn set_intersection_and_difference_keep_the_order_of_the_first_set_at_any_size()
         (0..300).map(|n| 3 * n).chain([other]).collect(),
         (0..1200).map(|n| 2 * n).chain([one, other]).collect(),
         (0..3000).chain([one]).collect(),
-        // Few candidates meet far more of these members than the size of the set suggests.
+        // These members have similar hashes, so the hash range of a few candidates contains far
+        // more members than the size of the set suggests.
         (0..).filter(is_crowded).take(1500).collect(),
         (0..).filter(is_crowded).step_by(9).take(150).collect(),
     ];

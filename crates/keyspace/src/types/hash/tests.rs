@@ -195,7 +195,7 @@ fn hrandfield_on_a_large_hash_is_uniform_and_distinct_for_a_positive_count() {
             *counts.entry(play.say("HRANDFIELD h")).or_default() += 1;
         }
     }
-    // Each is chosen 110 times on average: a standard deviation is 10 %.
+    // Each field is chosen 110 times on average, so a standard deviation is 10 %.
     assert_eq!(counts.len(), 300);
     assert!(counts.values().all(|count| (55..175).contains(count)), "{counts:?}");
 }

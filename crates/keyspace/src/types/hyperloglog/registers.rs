@@ -11,7 +11,7 @@ use super::sketch::{DENSE_BYTES, Histogram, REGISTERS};
 const PLANES: usize = 4;
 const GROUPS: usize = REGISTERS / PLANES;
 const MASK: u8 = 0x3f;
-/// The number of one-byte counters that count a value side by side.
+/// The number of one-byte counters that count the occurrences of one register value in parallel.
 const LANES: usize = 128;
 
 const _: () = assert!(3 * GROUPS == DENSE_BYTES && REGISTERS.is_multiple_of(LANES));

@@ -61,8 +61,8 @@ pub(super) struct RewriteWindow {
 }
 
 impl RewriteWindow {
-    /// Finds a window such that the result is canonical if the bytes around it are copied. Returns
-    /// `None` if the runs do not add up to `REGISTERS`.
+    /// Finds the runs to encode again, such that the sketch is canonical if the bytes around those
+    /// runs are copied unchanged. Returns `None` if the runs do not add up to `REGISTERS`.
     pub(super) fn around(bytes: &[u8], [first, last]: [usize; 2]) -> Option<Self> {
         let whole = Self { bytes: 0..bytes.len(), index: 0 };
         let (mut window, mut is_canonical) = (Self { bytes: 0..bytes.len(), index: 0 }, true);
@@ -70,7 +70,8 @@ impl RewriteWindow {
         let mut previous = Run { number: u8::MAX, length: 0, bytes: 0 };
         for run in runs(bytes) {
             (index < REGISTERS).then_some(())?;
-            // Runs never merge across an edge, unless a register next to the edge changes.
+            // An edge lies between two runs with different values. Runs never merge across an edge,
+            // unless a register next to the edge changes.
             let is_edge = run.number != previous.number;
             if index < first && is_edge {
                 (window.bytes.start, window.index) = (at, index);

@@ -124,7 +124,8 @@ fn a_change_of_a_few_registers_gives_the_same_bytes_as_encoding_all_of_them() {
 
 #[test]
 fn updating_one_register_normalizes_all_runs_of_a_sparse_sketch() {
-    // Divided zeros, few zeros in two bytes, and a short run before an equal one.
+    // Non-canonical encodings: zeros split into two runs, a short run of zeros in the two-byte
+    // form, and a short run followed by a run with the same value.
     for odd in [&[0x01, 0x01, 0x80][..], &[0x40, 0x03, 0x80], &[0x01, 0x80, 0x81]] {
         let rest = [0x84, 0x7f, 0xf9];
         for end in [&[][..], &[0x40]] {

@@ -48,7 +48,8 @@ fn budget_for(records: u64) -> Budget {
     Budget::new(records.saturating_mul(UNITS_PER_RECORD))
 }
 
-/// Invariant: this fails if `budget` was exceeded, so the meter knows about every interruption.
+/// Charges the work that `budget` has counted through `spend`. Always fails if `budget` was
+/// exceeded, so the meter knows about every interruption.
 fn charge(
     budget: &Budget,
     records_left: u64,

@@ -209,7 +209,8 @@ impl<'k> ListEditor<'k> {
         if let Storage::Large(large) = &mut self.form {
             return large.insert(on.store, (end, outside), element);
         }
-        // Any of these pushes may make the list large. Which one does is part of the digest.
+        // Any of these pushes may convert the list to the large representation. The digest depends
+        // on which push does so.
         let mut moved = Vec::new();
         self.take(on, (end, outside), |element| moved.push(element))?;
         self.push(on, end, element)?;

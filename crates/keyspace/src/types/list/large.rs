@@ -30,7 +30,7 @@ pub(super) const ELEMENTS: u8 = 0;
 const CHUNK: u8 = 1;
 /// The length of a key up to and including the tag.
 const PREFIX_BYTES: usize = 10;
-/// The size of the payload's first line.
+/// The size of the payload's fixed fields: the object ID, the count and the first position.
 const FIXED_BYTES: usize = 3 * size_of::<u64>();
 
 /// Consecutive elements that are stored together.
@@ -102,7 +102,7 @@ impl MiddleChunks {
             return Ok(());
         }
         let mut next = end.pick(wanted.start, wanted.end - 1);
-        // The result is an error until the visit ends at a record, because one may be missing.
+        // `result` stays `None`, which is reported as an error, if a record is missing or damaged.
         let mut result = None;
         let mut visit_record = |key: &[u8], value: &FoundValue<'_>| {
             let record = decode_record(key, value).filter(|(held, _)| held.contains(&next));

@@ -50,8 +50,8 @@ impl LargeEditor {
         let middle = MiddleChunks { object, positions: FIRST_POSITION..FIRST_POSITION, records: 0 };
         let mut list = Self { left: ChunkBuf::default(), middle, right: ChunkBuf::default() };
         elements.try_for_each(|element| list.push(store, ListEnd::Right, element))?;
-        // The disk engine caches an object from the start only if its first record is written
-        // before those of later objects.
+        // Write a record at once: the disk engine caches a new collection from the start only if
+        // its first record is written before the records of collections with later object IDs.
         list.flush(store, ListEnd::Right)?;
         Ok(list)
     }

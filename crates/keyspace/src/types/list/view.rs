@@ -21,7 +21,8 @@ pub(super) enum Storage<'a> {
     Large(LargeList<'a>),
 }
 
-/// What is charged for the work on the elements of chunks. A reader counts only records.
+/// The budget or meter that is charged for the work on the elements inside chunks. The reader
+/// itself counts only whole records.
 #[derive(Clone, Copy)]
 pub(super) enum CostMeter<'a> {
     Read(&'a BudgetedReader<'a>),

@@ -185,7 +185,8 @@ fn members_of_a_large_set_are_drawn_uniformly() {
         });
     }
     assert_eq!(counts.len(), MEMBERS);
-    // For fair dice, Pearson's statistic is 599 with a standard deviation of 35.
+    // For a uniform choice, Pearson's chi-squared statistic averages 599 with a standard deviation
+    // of 35.
     let statistic = counts.values().map(|count| count.abs_diff(EACH).pow(2)).sum::<u32>() / EACH;
     assert!(statistic < 720, "{statistic}");
 }

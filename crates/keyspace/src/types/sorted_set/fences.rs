@@ -68,8 +68,8 @@ fn count_one_more(
     }
 }
 
-/// Divides the stretches above level 0 at `place` that have too many fences, and adds levels until
-/// the top one has few enough.
+/// Splits each range above level 0 that contains the index position `place` and spans too many
+/// fences. Adds levels until the top level has few enough fences.
 fn divide_above(
     on: &mut WriteContext<'_>,
     (set, known): (&mut CollectionMeta, &mut FenceCache),
@@ -110,7 +110,8 @@ fn divide_above(
     Ok(())
 }
 
-/// Gathers neighbouring fences into stretches of the level above.
+/// Groups neighbouring fences into the larger ranges (stretches) that the fences of the next level
+/// count.
 #[derive(Default)]
 struct LevelBuilder {
     /// The position in the score index at which each stretch begins, and its number of members.

@@ -243,8 +243,8 @@ impl ScoreIndex<'_> {
         found.ok_or_else(|| damaged("order of a sorted set"))
     }
 
-    /// The stretch of `level` within `outer` that has the member of this rank; searched from the
-    /// nearer end.
+    /// Returns the range between two fences of `level` that lies within `outer` and contains the
+    /// member with this `rank`. The search starts at the nearer end of `outer`.
     fn stretch(&self, level: u8, outer: &IndexSpan, rank: u64) -> Result<IndexSpan, EngineError> {
         let between = [outer.from.as_slice(), outer.to.as_slice()];
         let mut found: Option<IndexSpan> = None;

@@ -527,7 +527,8 @@ fn ranks_stay_correct_as_random_writes_grow_and_shrink_a_multi_level_rank_index(
                 play.run(&format!("ZADD z{}", pairs.collect::<String>()));
             }
             1 => {
-                // From the top down, so that members go to stretches that others have just left.
+                // Move the highest scores first, so that members enter index ranges that other
+                // members have just left.
                 let mut line = String::from("ZADD z");
                 for score in run.rev() {
                     let to = score.saturating_sub(rng.below(3_000));
@@ -565,7 +566,8 @@ fn ranks_stay_correct_as_random_writes_grow_and_shrink_a_multi_level_rank_index(
     audit(&play.keyspace);
 }
 
-/// Counts the records that are visited. Like the disk engine, it visits each record of a sum.
+/// A reader that counts the visited records. Like the disk engine, it computes a `sum` by visiting
+/// each record.
 struct VisitCounter<'a> {
     reader: &'a dyn Reader,
     records: Cell<u64>,
@@ -594,7 +596,7 @@ impl Reader for VisitCounter<'_> {
 #[test]
 fn the_first_zadd_in_format_3_upgrades_a_flat_rank_index_to_multiple_levels() {
     let mut play = large(30_000);
-    // This member is the second of its stretch, so that almost only fences are read.
+    // This member is the second after a fence, so computing its rank reads almost only fences.
     let records_of_a_rank = |play: &mut TestKeyspace| {
         let record = play.keyspace.record_in_memory(0, b"z").unwrap();
         let set = &CollectionMeta::decode(record.payload()).unwrap();

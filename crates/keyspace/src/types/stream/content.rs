@@ -171,8 +171,9 @@ pub(crate) fn restore(
     Ok(stream.close(on)?)
 }
 
-/// True when the words are in the right order: first entries with ascending IDs, after the first of
-/// `ids` and up to the last, then groups, and each word after the one to which it belongs.
+/// True if the items of a dumped stream are in the right order. Entries come first, with ascending
+/// IDs above `ids.first` and up to `ids.last`. Groups follow in the order of their names, with each
+/// consumer after its group and each pending entry after its consumer.
 fn are_in_order(words: &[DumpItem<'_>], ids: Range) -> bool {
     let (mut before, last, mut last_name, mut depth) = (ids.first, ids.last, None, 0);
     before <= last

@@ -52,7 +52,7 @@ fn after<T>(found: &[(StreamId, T)]) -> Option<StreamId> {
 }
 
 impl Cursor {
-    /// The next piece, while there are entries or counters.
+    /// Returns the next batch of entries, then the stream's counters, and then `None`.
     pub(crate) fn next_piece(
         &mut self,
         stream: &StreamView<'_>,
@@ -77,7 +77,8 @@ impl Cursor {
         })))
     }
 
-    /// After the last piece: the next part of a group.
+    /// Returns the next part of the stream's consumer groups. Call this after `next_piece` has
+    /// returned `None`.
     pub(crate) fn next_group_part(
         &mut self,
         stream: &StreamView<'_>,

@@ -18,7 +18,8 @@ use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{CommandResult, EarlyExit};
 
-/// From this cluster format on, STREAM.RETURN never sets the highest sequence number by itself.
+/// From this cluster format on, STREAM.RETURN does not invent a last-delivered ID with the sequence
+/// number `u64::MAX`, which some clients cannot parse.
 const RETURN_FORMAT: u64 = 7;
 
 /// The ID argument with which XREADGROUP requests new entries.
@@ -250,7 +251,8 @@ fn position_before(
     first: StreamId,
 ) -> Result<StreamId, EngineError> {
     let previous = first.previous().unwrap_or(StreamId::MIN);
-    // The sequence number before 0 exceeds a signed integer, which clients such as Jedis parse.
+    // The ID before `ms-0` has the sequence number `u64::MAX`. Clients such as Jedis parse that as
+    // a signed integer and fail, so use the ID of the preceding entry instead.
     if first.seq > 0 || on.store.format() < RETURN_FORMAT {
         return Ok(previous);
     }

@@ -493,8 +493,8 @@ fn consumer_groups_are_renamed_copied_and_deleted_with_their_stream() {
         audit(&play.keyspace);
         crate::testing::records(play.keyspace.engine(), &[crate::layout::space::SUB]).len()
     };
-    // The records are: one per entry; one per group; one for their numbers; two consumers and their
-    // names; and two for each pending entry.
+    // The records are: one per entry; one per group; one with the next group or consumer number;
+    // two for each of the two consumers; and two for each pending entry.
     let of = |groups: usize, pending: usize| 300 + groups + 1 + 4 + 2 * pending;
     assert_eq!(clear(&mut play), of(1, 197) + of(2, 200));
     assert_eq!(play.say("XPENDING moved g"), summary);
@@ -528,7 +528,8 @@ fn a_stream_is_restored_from_its_dumped_content() {
         for about in ["XINFO STREAM", "XINFO GROUPS", "KV.CONTENT"] {
             assert_eq!(play.say(&format!("{about} s")), play.say(&format!("{about} copy")));
         }
-        // The words are out of order, and the beginning is missing.
+        // The restore fails if the arguments are out of order, or if the stream's counters at the
+        // beginning are missing.
         words.swap(7, 8);
         assert_eq!(crate::testing::show(&play.apply(&words)), "(Err) syntax error");
         words.truncate(6);

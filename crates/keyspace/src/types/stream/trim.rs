@@ -204,7 +204,7 @@ impl TrimOptions {
     }
 }
 
-/// How many entries have lower IDs; stops counting at `most`.
+/// Counts the entries with IDs below `id`, up to `most`.
 fn in_front_of(stream: &StreamView<'_>, id: StreamId, most: u64) -> Result<u64, EngineError> {
     if id > stream.figures.last {
         return Ok(stream.figures.count.min(most));

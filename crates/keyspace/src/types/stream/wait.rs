@@ -64,8 +64,8 @@ pub(crate) fn supply(
         count += 1;
         if count < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    // If the count was cut short, report the entries seen so far. The rest go to the clients that
-    // are tried next.
+    // If a deferred read cut the count short, report the entries seen so far. The remaining entries
+    // go to the blocked clients that are tried next.
     match counted {
         Err(EngineError::Deferred(_)) if count > 0 => Ok(count),
         counted => counted.map(|()| count),

@@ -32,7 +32,8 @@ struct DistanceFilter {
 }
 
 impl DistanceFilter {
-    /// Covers all rounding errors many times over, as a factor and in radians (6 mm).
+    /// A safety margin far above all rounding errors. It is added both as a relative error and as
+    /// an absolute error in radians (6 mm).
     const MARGIN: f64 = 1e-9;
 
     fn of(middle: Point, shape: Shape) -> Self {
