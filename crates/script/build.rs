@@ -1,8 +1,9 @@
-//! Replaces the string table of the Lua that `mlua` builds.
+//! Replaces the string interning code (`lstring.c`) in the Lua library that `mlua` builds.
 //!
-//! Lua 5.1 hashes only 32 bytes of a string. Jobs that differ only in their IDs then collide, and a
-//! script that reads them takes quadratic time. The folder `lua` has `lstring.c` of Lua 5.1.5 with
-//! a complete hash, and the unchanged headers that it needs. Their licence is in `lua/lua.h`.
+//! Lua 5.1 hashes only 32 bytes of a string. Long strings that differ in only a few bytes, such as
+//! a queue's jobs with different IDs, then collide, and a script that reads them takes quadratic
+//! time. The folder `lua` has `lstring.c` of Lua 5.1.5 with a complete hash, and the unchanged
+//! headers that it needs. Their licence is in `lua/lua.h`.
 
 fn main() {
     println!("cargo::rerun-if-changed=lua");

@@ -51,7 +51,8 @@ pub(crate) struct CrossThreadState {
     /// An idle connection is closed after this many seconds; 0: never.
     pub(crate) idle_seconds_max: ThreadSafeCell<usize>,
     pub(crate) pool: Pool,
-    /// When a client was last found to have given up waiting for its replies.
+    /// When a connection last detected that its client had given up waiting for replies. For a
+    /// short time afterwards, the node assumes that other clients are timing out too.
     pub(crate) last_departure: AtomicTime,
     pub(crate) worker: Worker,
     /// The number of closed connections whose undelivered popped elements are still being put back
@@ -107,7 +108,8 @@ pub struct PerThreadServer {
     pub(crate) is_cluster_mode: bool,
     /// The Raft group's topology as of the last published Sentinel events.
     pub(crate) announced: RefCell<Option<Group>>,
-    /// Decides which clients must fail over. Updated by [`PerThreadServer::topology_changed`].
+    /// How a network partition affects this node, which determines the clients that must fail over.
+    /// Updated by [`PerThreadServer::topology_changed`].
     pub(crate) partition: Cell<Partition>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<CertificateProvider>,
@@ -130,7 +132,8 @@ pub struct PerThreadServer {
     pub(crate) draining: Cell<bool>,
     /// False once the node is known to have loaded its data.
     loading: Cell<bool>,
-    /// The time of the latest login that a read barrier has confirmed.
+    /// The time of the latest login whose credentials were rechecked after a read barrier (a wait
+    /// until this node has applied all committed changes, including changes of ACL users).
     pub(crate) confirmed_login: Cell<Option<Mono>>,
     spare_buffers: RefCell<Vec<Vec<u8>>>,
 }
@@ -309,8 +312,9 @@ impl PerThreadServer {
         self.loading.get()
     }
 
-    /// Returns a number that changes with the ACL users. The end of loading is such a change, and
-    /// `is_loading` detects it, so no command runs with the permissions from before the loading.
+    /// Returns a counter that is incremented whenever the ACL users change, and when the node
+    /// finishes loading its data. This function checks for the end of loading first, so no command
+    /// runs with permissions from before the users were loaded.
     #[inline]
     pub(crate) fn users_version(&self) -> u64 {
         self.is_loading();
@@ -364,7 +368,8 @@ impl PerThreadServer {
 
     pub(crate) fn too_many(&self) -> Answer {
         stats::add(&self.counters.refused, 1);
-        // Clients often swallow this error. The doubling intervals keep the log short.
+        // Log the refusal, because clients often swallow this error. Logging only the 1st, 2nd,
+        // 4th, ... refusal keeps the log short.
         let refused = self.counters.refused.get();
         if refused.is_power_of_two() {
             let limit = self.connections_max.get();

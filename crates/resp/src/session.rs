@@ -108,7 +108,8 @@ pub(crate) struct Session {
     pub(crate) copies: usize,
     /// The size in bytes of the queued transaction (`multi`) and the watched keys (`watches`).
     pub(crate) transaction_bytes: usize,
-    /// This poll reached its limit on reply bytes while more responses were pending.
+    /// True if the current poll of the connection reached its limit on reply bytes while more
+    /// responses from the node were pending.
     pub(crate) has_more_answers: bool,
     /// The read consistency set by CLIENT CONSISTENCY or READONLY, or `None` for the node's
     /// default.

@@ -10,7 +10,8 @@ use crate::registry::ClientInfo;
 
 /// The time that a client has to log in. Clients normally log in right after connecting.
 pub(crate) const STRANGER_TIME: Duration = Duration::from_secs(60);
-/// At the connection limit, unauthenticated connections may keep `1 / SHARE` of that limit.
+/// When the node is at its connection limit, it closes the oldest unauthenticated connection if
+/// such connections exceed `1 / SHARE` of the limit.
 const SHARE: usize = 4;
 
 /// The unauthenticated connections, by client ID.

@@ -58,8 +58,9 @@ pub(crate) enum ClientCachingState {
     Used,
 }
 
-/// The kind of request that the connection executed last. The CLIENT commands of a transaction run
-/// after the node has responded to all its other commands.
+/// Whether the connection's latest request is a single command or a transaction. A CLIENT TRACKING
+/// inside a transaction needs to know this, because it runs only after the node has executed the
+/// transaction's reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastRequestKind {
     Command,

@@ -104,9 +104,10 @@ impl WatchedKeys {
         absent.map(|((db, key), seen)| seen.watch(*db, key.clone())).collect()
     }
 
-    /// Renews the watches of [`WatchedKeys::absent`] after the client's own flush, given one
-    /// REVISIONS reply per database. These keys were unchanged before the flush. A key that exists
-    /// now came from a SWAPDB, and keeps its old revision, so that EXEC aborts.
+    /// Updates the watches on missing keys ([`WatchedKeys::absent`]) after the client's own flush,
+    /// so that the flush does not abort the client's EXEC. `answers` has one REVISIONS reply per
+    /// database. The keys were unchanged before the flush. If a key exists now, a SWAPDB has
+    /// created it, and its watch keeps the old revision so that EXEC aborts.
     pub(crate) fn renew(&mut self, answers: impl Iterator<Item = Reply>) {
         let mut absent = self.keys.iter_mut().filter(|(_, seen)| seen.is_absent());
         for answer in answers {

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use memchr::memmem;
 
-/// Names up to this length add little to a function's bytecode.
+/// Identifiers up to this length are ignored in the estimate of the bytecode size, because their
+/// copies add little to it.
 const SHORT_NAME_BYTES: usize = 64;
 /// The minimum number of bytes that the compiler allocates for each upvalue of a function.
 const UPVALUE_BYTES: usize = 12;
@@ -39,7 +40,8 @@ pub(crate) fn constant_bytes(text: &[u8]) -> usize {
 pub(crate) fn bytecode_bytes(text: &[u8], allocated: usize) -> usize {
     let words = text.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
     let mut seen = BTreeSet::new();
-    // An upvalue is declared and used, so its name occurs twice.
+    // Only an identifier that occurs at least twice can be an upvalue, which must be both declared
+    // and used.
     let repeated = words.filter(|word| word.len() > SHORT_NAME_BYTES && !seen.insert(*word));
     allocated.saturating_mul(repeated.map(|name| name.len() / UPVALUE_BYTES).max().unwrap_or(1))
 }

@@ -135,9 +135,10 @@ enum RegisterValue {
     Constant,
     /// The table `redis`.
     Redis,
-    /// A field of the table `redis`. Those functions never call a function that is passed to them.
+    /// A field of the table `redis`. The `redis.*` functions never call a function that is passed
+    /// to them.
     OfRedis,
-    /// The table with this number.
+    /// A table that the top-level code has created, numbered in order of creation.
     Table(usize),
 }
 
@@ -146,7 +147,7 @@ enum RegisterValue {
 fn is_stateless(top: &Prototype) -> Option<bool> {
     let mut registers = [RegisterValue::Constant; REGISTERS];
     let mut captured = [None; REGISTERS];
-    // For each table: whether it may hold another one.
+    // For each table that the top-level code has created: whether it may contain another table.
     let mut is_nested: Vec<bool> = Vec::new();
     let mut code = top.code.iter().copied();
     loop {
@@ -183,8 +184,8 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
                 registers.get_mut(now.a()..=now.b())?.fill(RegisterValue::Constant);
                 continue;
             }
-            // The functions of `redis` return nothing here, and no variable is in a register above
-            // the called function, so those registers can be reset.
+            // The `redis.*` functions return nothing to top-level code, and the registers from the
+            // called function upwards hold no local variables, so those registers can be reset.
             CALL | TAILCALL if held(now.a()) == RegisterValue::OfRedis => {
                 registers.get_mut(now.a()..)?.fill(RegisterValue::Constant);
                 continue;
@@ -201,7 +202,8 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
         };
         *registers.get_mut(now.a())? = result;
     }
-    // None of the library's functions has run yet, so they see only the last values.
+    // The library's functions run only after the top-level code has ended, so only the final value
+    // of each captured variable matters.
     Some(captured.into_iter().zip(registers).all(|variable| match variable {
         (Some(UpvalueUse::Assigns), _) | (Some(UpvalueUse::Takes), RegisterValue::Table(_)) => {
             false

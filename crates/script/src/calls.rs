@@ -20,7 +20,8 @@ use crate::run::RunState;
 /// The size of the buffer that the arguments of several calls share, which avoids one allocation
 /// per argument.
 const BUFFER_BYTES: usize = 2048;
-/// A larger buffer is not kept, because it would not count against any later script's memory limit.
+/// The maximum size of an argument buffer that is kept for reuse. A kept buffer does not count
+/// against the memory limit of later scripts.
 const KEPT_BYTES_MAX: usize = 32 * 1024;
 /// The initial capacity of the argument list, which suffices for most calls.
 const USUAL_ARGS: usize = 16;
@@ -52,15 +53,16 @@ fn weight(reply: &Reply) -> usize {
 
 /// Connects a running script to its host.
 pub(crate) struct HostBridge<'a, H> {
-    /// The host of the running script. It must not be borrowed while work is charged, because a
-    /// charge may call the host.
+    /// The host of the running script. It must not be borrowed while work is charged to the meter,
+    /// because the meter may ask the host whether the script can continue.
     pub(crate) host: RefCell<Option<H>>,
     run: &'a RunState,
     words: RefCell<ArgBuffers>,
 }
 
-/// The buffers for command arguments, which are reused once the host has released them. Only a
-/// command borrows them, so they may stay borrowed while work is charged.
+/// The buffers for command arguments, which are reused once the host has released them. Only the
+/// execution of a command borrows the buffers, so they may stay borrowed while work is charged to
+/// the meter.
 struct ArgBuffers {
     buffer: BytesMut,
     args: Vec<Bytes>,
@@ -141,8 +143,8 @@ impl<'a, H: Host> HostBridge<'a, H> {
         let meter = &self.run.meter;
         let ArgBuffers { buffer, args } = &mut *self.words.borrow_mut();
         args.clear();
-        // Order matters: a script can pass one string thousands of times, so only as much as the
-        // shared buffer may hold is copied before the size is checked.
+        // Order matters: copy at most `KEPT_BYTES_MAX` of the arguments before their total size is
+        // checked against the memory limit. A script can pass one large string thousands of times.
         let bytes = match copy_words(values, buffer, KEPT_BYTES_MAX, args) {
             Ok(bytes) => bytes,
             Err(refusal) => return Ok(Err(refusal)),
@@ -220,8 +222,8 @@ fn copy_words(
     Ok(texts + numbers)
 }
 
-/// Returns the integer that an argument is, if it is written in full. Other numbers are written
-/// with the fewest digits.
+/// Returns `number` as an integer if it becomes a command argument in plain integer notation. All
+/// other numbers are formatted as the shortest representation of the double.
 fn integer_argument(number: f64) -> Option<i64> {
     const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
     (number.fract() == 0.0 && number.abs() <= WHOLE_MAX).then(|| truncated(number))

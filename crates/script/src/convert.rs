@@ -220,8 +220,8 @@ impl ReplyConverter<'_> {
         {
             let bytes = format.as_bytes();
             let mut format = [b' '; 3];
-            // The format ends at a zero byte, as in Redis. So it can never equal
-            // `Reply::BIG_NUMBER`.
+            // As in Redis, the format name of a verbatim string ends at a zero byte. The name can
+            // therefore never equal `Reply::BIG_NUMBER`.
             let letters = bytes.iter().take_while(|byte| **byte != 0);
             format.iter_mut().zip(letters).for_each(|(to, from)| *to = *from);
             return Ok(Some(Reply::Verbatim(format, self.bytes(&text)?)));

@@ -83,7 +83,8 @@ pub(crate) fn raised(error: &Error) -> RaisedError {
     if let Some(raised) = error.downcast_ref::<RaisedError>() {
         return raised.clone();
     }
-    // mlua itself raised the error, for an argument of the wrong type or a function without its VM.
+    // mlua itself raised the error, for example because an argument had the wrong type or a
+    // function's VM was gone.
     let cause = match error {
         Error::CallbackError { cause, .. } => cause,
         other => other,

@@ -297,12 +297,13 @@ impl Vm {
         let (_, text) = shebang::split(body).map_err(RunError::Reply)?;
         let before = meter.allocated_bytes.get();
         let script = self.compile(text, "@user_script", "Error compiling script (new function)")?;
-        // Exclude the two copies of the text, one whole and one in pieces, which are garbage by
-        // now.
+        // Exclude the two copies of the source text that compilation has allocated (one whole and
+        // one in pieces), because they are garbage by now.
         let allocated = meter.allocated_bytes.get().wrapping_sub(before);
         let code_bytes = allocated.saturating_sub(2 * body.len());
-        // Bound the largest value by the longest constant. With the size of the whole text as the
-        // bound, each instruction would be charged as hundreds.
+        // The meter charges each instruction according to the script's largest value, so start with
+        // the longest string constant. With the size of the whole source, each instruction would
+        // cost as much as hundreds of instructions.
         meter.largest_bytes.set(bounds::constant_bytes(text));
         let value = lua.create_registry_value(&script)?;
         let kept = CachedScript { value, largest_bytes: meter.largest_bytes.get() };

@@ -78,7 +78,8 @@ fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> 
             &mut it.precision
         })
     })?;
-    // A script can't observe whether the buffer is kept.
+    // Accept this setting but ignore it, because a script can't observe whether the encoder keeps
+    // its buffer.
     add("encode_keep_buffer", |lua, _, args| {
         one(choice(lua, args, "encode_keep_buffer", &["off", "on"], 1)
             .map(|chosen| Value::Boolean(chosen == 1)))

@@ -7,7 +7,8 @@
 //! amount that the script has allocated.
 //!
 //! Reading the VM's memory usage costs as much as converting a value. Small charges and small
-//! allocations are therefore only added up, until their sum is worth a look at the VM.
+//! allocations are therefore only accumulated, and the meter reads the VM's memory usage once their
+//! sum reaches a threshold.
 //!
 //! The unit of work is a *step*, which corresponds to about one nanosecond in an optimized build.
 
@@ -21,16 +22,16 @@ use crate::host::StopReason;
 /// The work between two calls of `Host::go_on`, in steps of about one nanosecond.
 pub const QUESTION_STEPS: usize = 32 * 1024;
 
-/// Instructions between two charges. The number is small, because four instructions can double a
-/// string.
+/// The number of Lua instructions between two calls of the hook that charges for them. The number
+/// is small, because four instructions can double the size of a string.
 pub(crate) const HOOK_INSTRUCTIONS: u32 = 25;
 const INSTRUCTION_STEPS: usize = 6;
 /// An instruction can scan a whole string or table without allocating: to compare, to concatenate
 /// to a string that exists already, or to find the next key. So each instruction is charged one
 /// step for every this many bytes of the largest value.
 const LARGEST_BYTES_PER_STEP: usize = 256;
-/// Caps the charge for the largest value, or a script with one huge value would do nothing but ask
-/// the host.
+/// The maximum extra charge that the size of the largest value can cause. Without a cap, a script
+/// with one huge value would spend all its time asking the host whether it may continue.
 const LARGEST_STEPS_MAX: usize = 4 * QUESTION_STEPS;
 
 /// The cost of calling a function that is implemented in Rust.
@@ -43,15 +44,15 @@ pub(crate) const TABLE_STEPS: usize = 3000;
 /// Bytes that are copied or allocated in one step.
 pub(crate) const COPIED_BYTES_PER_STEP: usize = 2;
 
-/// The most work that is added up before it is settled.
+/// The maximum number of steps that small charges accumulate before `settle` is called.
 const UNSETTLED_STEPS_MAX: usize = 2048;
-/// The most memory that is allocated without a check, and thus by which a script can exceed its
-/// limit.
+/// The maximum number of bytes that can be allocated between two checks of the memory limit. A
+/// script can exceed its limit by this amount.
 const UNCHECKED_BYTES_MAX: usize = 4096;
 /// The approximate size of a value in a Lua table, excluding the bytes of a string.
 pub(crate) const VALUE_BYTES: usize = 64;
-/// The most memory for one byte of parsed input: a new table, and its slot in a parent table that
-/// has just doubled.
+/// The worst-case memory usage per byte of parsed input: one byte can create a new table, and make
+/// the parent table double its capacity.
 const PARSED_BYTES_PER_BYTE: usize = 256;
 
 /// The number of allocated bytes per garbage collector step, as in Lua.
@@ -61,8 +62,9 @@ const COLLECTOR_STEPS: usize = 2000;
 /// The amount of garbage that a script may leave for later scripts to collect.
 const GARBAGE_BYTES_MAX: usize = 512 * 1024;
 
-/// Asking the host is a Lua call, which fails when Lua's stacks are full. After this many failures
-/// in a row the script is ended, because the host could not halt it.
+/// Asking the host whether the script may continue is a Lua call, which fails when Lua's stacks are
+/// full. After this many consecutive failures the script is ended, because the host would have no
+/// way to halt it.
 const UNASKED_MAX: u32 = 16;
 
 /// The first argument of host requests other than `redis.call`. Scripts can't create such a value.
@@ -121,7 +123,7 @@ pub(crate) struct ResourceMeter {
     pub(crate) steps_left: Cell<Option<usize>>,
     /// The number of consecutive failed attempts to ask the host.
     unasked: Cell<u32>,
-    /// The VM's memory when the work was last settled.
+    /// The VM's memory usage at the last call of `settle`.
     used_bytes: Cell<usize>,
     /// The VM's memory when the script began. `peak_bytes` is its highest value since.
     first_bytes: Cell<usize>,
@@ -199,8 +201,8 @@ impl ResourceMeter {
         Ok(())
     }
 
-    /// Charges `steps`, the unsettled work and what was allocated since the last call. Fails if the
-    /// script has ended.
+    /// Charges `steps`, plus the accumulated small charges and the memory that the VM has allocated
+    /// since the last call. Fails if the script has been aborted.
     pub(crate) fn settle(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
         self.unless_ended()?;
         let steps = steps.saturating_add(self.unsettled_steps.take());
@@ -375,8 +377,9 @@ impl ResourceMeter {
             self.steps.set(steps % QUESTION_STEPS);
             self.unasked.set(0);
         } else {
-            // Do not raise the failure: an error in the hook destroys the running function's
-            // variables, so no script may catch one.
+            // Do not raise the failed call as a Lua error. An error in the instruction hook
+            // destroys the running function's variables, so the hook must raise only errors that a
+            // script cannot catch.
             self.steps.set(steps.saturating_add(QUESTION_STEPS));
             self.unasked.set(self.unasked.get() + 1);
             if self.unasked.get() >= UNASKED_MAX {

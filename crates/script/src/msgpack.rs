@@ -14,9 +14,10 @@ use crate::run::RunState;
 
 /// The size of the longest encoded number, which also exceeds the longest header.
 const HEAD_BYTES_MAX: usize = 9;
-/// Bytes that are moved within the output in one step.
+/// The number of output bytes that can be shifted, to insert a header, for one step of work.
 const MOVED_BYTES_PER_STEP: usize = 8;
-/// The tag and the longest length of a short list or map, and the tags of longer ones.
+/// The MessagePack type tags of arrays (and below, of maps): the tag and maximum length of the
+/// one-byte form, followed by the tags for 8-, 16- and 32-bit lengths.
 const LIST_TAGS: ((u8, usize), [Option<u8>; 3]) = ((0x90, 15), [None, Some(0xDC), Some(0xDD)]);
 const MAP_TAGS: ((u8, usize), [Option<u8>; 3]) = ((0x80, 15), [None, Some(0xDE), Some(0xDF)]);
 /// The deepest nesting that is packed. Deeper tables become nil, so that cycles end.
@@ -160,14 +161,15 @@ fn put_table(
     (1..=length).try_for_each(|position| put(at, out, &table.raw_get(position)?, depth + 1))
 }
 
-/// Returns the length of a table whose keys are the numbers from 1 up. An empty table has none.
+/// Returns the length of a table whose keys are exactly `1..=n`. Returns `None` for any other
+/// table, and for an empty table.
 fn list_length((lua, run): (&Lua, &RunState), table: &Table) -> mlua::Result<Option<usize>> {
     let length = table.raw_len();
     if length == 0 {
         return Ok(None);
     }
     let (mut count, mut is_list) = (0, true);
-    // A value that is read as `bool` needs no handle.
+    // Read each unused value as a `bool`, so that mlua creates no reference to the value.
     table.for_each(|key: Value, _: bool| {
         count += 1;
         is_list &= key.as_usize().is_some_and(|key| (1..=length).contains(&key));

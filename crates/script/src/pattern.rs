@@ -408,7 +408,8 @@ fn in_class(byte: u8, class: u8) -> bool {
     (classes & bit != 0) != class.is_ascii_uppercase()
 }
 
-/// The letters that name a class, as bits. Each class contains one of these characters.
+/// A bit set of the letters that name a character class, such as the `d` of `%d`. Every class
+/// contains at least one of the sample characters below.
 const CLASS_LETTERS: u32 = classes_of(b'a')
     | classes_of(b'A')
     | classes_of(b'0')
@@ -416,7 +417,8 @@ const CLASS_LETTERS: u32 = classes_of(b'a')
     | classes_of(b' ')
     | classes_of(0);
 
-/// The classes of each byte, as bits. A lookup has no branch that depends on the class.
+/// For each byte, a bit set of the character classes that contain the byte. With this table, a
+/// class test needs no branch that depends on the class.
 static CLASSES: [u32; 256] = {
     let (mut classes, mut byte) = ([0; 256], 0_u8);
     #[expect(clippy::indexing_slicing, reason = "the compiler refuses a bad index")]

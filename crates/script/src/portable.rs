@@ -16,7 +16,8 @@ use quorate_api::functions::Library;
 
 use crate::{CompiledLibraries, Host, Interpreter, Limits, LogLevel, StopReason, library};
 
-/// The maximum number of instruction rounds for top-level code, which is more than Quorate allows.
+/// How many times a library's top-level code may execute `ROUND_INSTRUCTIONS` instructions. The
+/// total is more than Quorate itself allows.
 const ROUNDS_MAX: u32 = 1000;
 const ROUND_INSTRUCTIONS: u32 = 1_000_000;
 
@@ -81,7 +82,7 @@ impl ServerVersion {
             Self::Valkey(..) => (true, 7, 2, 4),
         };
         if self >= Self::Valkey(9, 0) {
-            // These releases read the code as a C string, which ends at a zero byte.
+            // Valkey 9.0 and later read the code as a C string, which ends at a zero byte.
             text = text.split(|byte| *byte == 0).next().unwrap_or_default();
         }
         let may_log = self != Self::Valkey(9, 1);

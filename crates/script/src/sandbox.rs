@@ -19,7 +19,8 @@ const ERROR_STEPS: usize = 10_000;
 /// The cost of hashing one byte with SHA-1.
 pub(crate) const DIGEST_STEPS: usize = 3;
 
-/// What `sandbox.lua` returns.
+/// The Lua functions and tables that `sandbox.lua` returns, through which scripts are compiled and
+/// run.
 pub(crate) struct Sandbox {
     /// Runs a script: `(script, keys, args, host function) -> (success, result)`.
     pub(crate) start: Function,
@@ -113,7 +114,8 @@ fn natives(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
     Ok(native)
 }
 
-/// Converts errors when a script catches them, or ends with them.
+/// Adds to `native` the functions that convert an error to Redis' form, both when a script catches
+/// the error and when the error ends the script.
 fn catching(lua: &Lua, run: &Rc<RunState>, native: &Table) -> mlua::Result<()> {
     // For `pcall`, which also extracts the text from a table.
     let at = Rc::clone(run);

@@ -20,7 +20,8 @@ const MATCHER_STEPS: usize = 5;
 const RESULTS_MAX: usize = 7997;
 /// `string.gmatch` gets up to this many matches per call, because a call costs more than a match.
 const BATCH_MATCHES_MAX: usize = 16;
-/// The most matcher steps for the matches of a batch after its first, which a script may never use.
+/// The limit on matcher steps that `string.gmatch` spends on finding matches in advance, after the
+/// first match of a batch. The script may never use those matches.
 const AHEAD_STEPS_MAX: usize = 1024;
 
 /// The reason why the meter has stopped a match. It is boxed to keep the matcher's results small.
@@ -333,7 +334,8 @@ fn batch(call: &CallArgs<'_>) -> mlua::Result<(Option<Table>, usize, usize, Opti
     };
     let mut matcher = Matcher::new(&text, &pattern, &mut go_on);
     let mut next = Some(from);
-    // A match that is slow or fails is left to the next call, where it is the first.
+    // Stop the batch at a match that is slow or fails. The next call attempts that match again, as
+    // the first of its batch.
     while found.len() < BATCH_MATCHES_MAX * width
         && let Some(from) = next
         && let Ok(after) = advance(&mut matcher, from, &mut found)

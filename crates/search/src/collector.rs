@@ -48,7 +48,8 @@ pub struct Collector<'a> {
     /// `None` if the reply does not depend on scores.
     ranking: Option<Ranker<'a>>,
     best_score: f64,
-    /// The vector of [`SearchRequest::vector_field`], and the largest distance that can match.
+    /// The query's vector for [`SearchRequest::vector_field`], prepared for comparison with the
+    /// documents' sketches (16-bit approximations), and the largest distance that can match.
     probe: Option<(QuerySketch, f64)>,
 }
 
@@ -80,13 +81,15 @@ impl<'a> Collector<'a> {
         self.heap.peek().filter(|_| self.heap.len() == self.capacity)
     }
 
-    /// Once KNN has enough neighbors, a more distant document affects neither rows nor total.
+    /// Returns the distance of the farthest neighbor once KNN has enough neighbors, and infinity
+    /// otherwise. A more distant document affects neither the rows nor the total.
     fn knn_distance_max(&self) -> f64 {
         let worst = self.worst().filter(|_| self.search.query.knn.is_some());
         worst.and_then(|entry| entry.row.distance).unwrap_or(f64::INFINITY)
     }
 
-    /// Returns a lower bound of the distance, from a sketch of [`SearchRequest::vector_field`].
+    /// Returns a lower bound of a document's distance from the query, given the sketch (16-bit
+    /// approximation) of the document's vector in [`SearchRequest::vector_field`].
     pub fn distance_min(&self, sketch: &[u8]) -> f64 {
         self.probe.as_ref().map_or(f64::NEG_INFINITY, |(probe, _)| probe.distance_min(sketch))
     }
@@ -98,8 +101,9 @@ impl<'a> Collector<'a> {
         distance_min > radius.min(self.knn_distance_max())
     }
 
-    /// Returns whether the rows are final when a [`ScanOrder`](crate::ScanOrder) reaches `key`. In
-    /// a walk of numbers, `term` is the term of the posting.
+    /// Returns whether no later document can change the rows, once a scan in a
+    /// [`ScanOrder`](crate::ScanOrder) has reached `key`. In a scan of a NUMERIC field, `term` is
+    /// the document's encoded number.
     pub fn is_final_at(&self, term: Option<&[u8]>, key: &[u8]) -> bool {
         let Some(worst) = self.worst() else { return self.capacity == 0 };
         let order = (worst.sort_value.as_deref(), worst.row.key.as_slice()).cmp(&(term, key));

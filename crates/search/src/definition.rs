@@ -76,7 +76,8 @@ impl Definition {
                 let feature = format!("LANGUAGE {}", quote(arguments.value("LANGUAGE")?));
                 return Err(Error::unsupported(&feature, "use english"));
             }
-            // redis-py always sends a default score. A common factor changes no order.
+            // Accept and ignore the default SCORE, which redis-py always sends. It multiplies all
+            // scores by the same factor, and so cannot change the ranking.
             b"SCORE" => {
                 arguments.number("SCORE")?;
             }

@@ -33,7 +33,8 @@ pub(crate) fn evaluate(
             return Ok(None);
         }
     }
-    // Validation reads every field, so it comes last. The vector of KNN is known to be valid.
+    // Validate the document last, because validation reads every field. Skip the KNN field, whose
+    // vector is already known to be valid.
     let known = search.query.knn.as_ref().map(|knn| knn.field.position);
     let mut others = search.definition.fields().iter().filter(|it| Some(it.position) != known);
     let is_valid = document::are_valid(&mut others, document, matcher.work)?;
@@ -85,7 +86,8 @@ impl Matcher<'_, '_> {
     }
 
     fn union(&mut self, operands: &[Clause<'_>]) -> Result<bool, Error> {
-        // After the first match, a later VECTOR_RANGE may still have to yield its distance.
+        // Evaluate the remaining operands even after a match if one of them may be a VECTOR_RANGE
+        // whose distance the query returns.
         let query = &self.search.query;
         let may_yield = query.knn.is_none() && query.distance_name.is_some();
         let mut matches = false;

@@ -19,7 +19,8 @@ pub enum Plan {
     Terms {
         /// The field's position in the schema, or [`WORDS_POSITION`].
         field: usize,
-        /// A non-empty range, which also applies to terms that have a key appended.
+        /// A non-empty range of encoded terms. The same bounds are valid for postings, in which the
+        /// document's key is appended to the term.
         range: Range<Vec<u8>>,
     },
     /// Each plan contains every match, so the caller may read only the most selective plan.
@@ -52,7 +53,8 @@ fn intersection(mut plans: Vec<Plan>) -> Plan {
     plans.pop().unwrap_or(Plan::Scan)
 }
 
-/// Returns a flat union, which reads the oversized texts only once for all of its words.
+/// Returns the union of `operands`, with nested unions flattened. The plan of every word includes
+/// the documents whose text is too large to index, and the union keeps only one copy of that part.
 fn union(operands: Vec<Plan>) -> Plan {
     let mut plans = Vec::new();
     for operand in operands {
@@ -102,7 +104,8 @@ fn plan_text(pattern: &TextPattern) -> Plan {
 
 fn plan_pair(word: &[u8], next: &[u8]) -> Plan {
     let term = word_term(word, next);
-    // The successor of the term. The byte after the word is zero, so the increment cannot overflow.
+    // Compute the exclusive end of the range by incrementing the term. The byte after the word is
+    // zero, so the increment cannot overflow.
     let mut end = term.clone();
     while end.pop_if(|last| *last == u8::MAX).is_some() {}
     *end.last_mut().expect("a term has a zero byte") += 1;

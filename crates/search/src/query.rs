@@ -83,7 +83,8 @@ pub(crate) enum Clause<'a> {
     Missing(&'a Field),
     Tags(&'a Field, TagSet),
     Range(&'a Field, (Bound<f64>, Bound<f64>)),
-    /// Matches if any of the fields matches. All words under one field modifier share the list.
+    /// Matches if the pattern matches in any of the listed fields. All words under one field
+    /// modifier (`@a|b:`) share the same list of fields.
     Text(Arc<[&'a Field]>, TextPattern),
     VectorRange {
         field: &'a Field,

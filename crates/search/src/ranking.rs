@@ -81,8 +81,9 @@ impl Statistics {
         Self { frequencies, ..Self::default() }
     }
 
-    /// Counts a document whose words are not indexed, as its [`WordTerms`](crate::WordTerms) would.
-    /// A very large text is skipped.
+    /// Adds a document whose words are not indexed to the statistics, with the same counts that its
+    /// [`WordTerms`](crate::WordTerms) would contribute. A document with a very large text is
+    /// skipped.
     pub fn add(
         &mut self,
         definition: &Definition,

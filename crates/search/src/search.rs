@@ -42,7 +42,7 @@ pub enum ScanOrder {
     Numbers {
         /// The field's position in the schema.
         field: usize,
-        /// The walk starts at the largest number.
+        /// The scan starts at the largest number.
         is_descending: bool,
     },
 }
@@ -148,13 +148,15 @@ impl<'a> SearchRequest<'a> {
         plan::plan(&self.query.filter, oldest)
     }
 
-    /// Returns the position of a field in which every match has a vector, whose sketch can
-    /// [exclude](crate::Collector::excludes) the document.
+    /// Returns the schema position of a VECTOR field in which every matching document has a vector.
+    /// The sketch (16-bit approximation) of that vector can [exclude](crate::Collector::excludes) a
+    /// document without reading it.
     pub fn vector_field(&self) -> Option<usize> {
         self.query.required_vector().map(|(field, ..)| field.position)
     }
 
-    /// Returns how to find the rows without reading all documents, if every document matches.
+    /// Returns a scan order that finds the reply's rows without reading all documents. Only a query
+    /// that matches every document can have such an order.
     pub fn walk(&self, oldest: TermFormat) -> Option<ScanOrder> {
         let matches_all =
             matches!(&self.query.filter, Clause::And(operands) if operands.is_empty());

@@ -1,4 +1,4 @@
-//! Computes the terms under which a document is posted.
+//! Computes a document's terms: the encoded values under which the inverted index lists it.
 //!
 //! Postings only propose candidates, which the collector tests. Terms may therefore lose detail,
 //! but every matching document must be a candidate. Terms are replicated, so their encoding and the
@@ -20,7 +20,8 @@ use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
 use crate::{Definition, Document, Error, Field, FieldKind, Sortable, WorkBudget};
 
-/// All TEXT fields share this position, so a word without a field modifier reads one list.
+/// The field position under which the words of all TEXT fields are indexed, so that a search for a
+/// word without a field modifier reads only one posting list.
 pub const WORDS_POSITION: usize = 0xfffe;
 /// Terminates a tag or a word, neither of which contains this byte.
 pub(crate) const END: u8 = 0;
@@ -127,7 +128,8 @@ impl WordTerms {
         Self { terms: vec![word_term(b"", b"")], length: None }
     }
 
-    /// Returns the word of a term, as [`Statistics`](crate::Statistics) names it.
+    /// Extracts the word from an encoded `term`, in the form that [`Statistics`](crate::Statistics)
+    /// uses as a key.
     pub fn word_of(term: &[u8]) -> &[u8] {
         term.split_last_chunk::<3>().map_or(term, |(word, _)| word)
     }
@@ -176,7 +178,8 @@ pub(crate) fn word_term(word: &[u8], next: &[u8]) -> Vec<u8> {
     term
 }
 
-/// Truncates normalized text, and removes [`ABOVE_ALL`]. Prefixes remain prefixes.
+/// Truncates normalized text, and replaces each [`ABOVE_ALL`] byte with the next lower value. The
+/// encoding of a prefix is still a prefix of the whole text's encoding.
 pub(crate) fn encode(text: &[u8]) -> Vec<u8> {
     let mut encoded = Vec::with_capacity(text.len().min(ENCODED_BYTES_MAX) + 3);
     encoded.extend(text.iter().take(ENCODED_BYTES_MAX).map(|byte| (*byte).min(ABOVE_ALL - 1)));

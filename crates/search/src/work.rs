@@ -39,7 +39,8 @@ impl fmt::Debug for Interrupt {
     }
 }
 
-/// A work budget in records, the unit of the keyspace's meter. Work is charged before it is done.
+/// A work budget, measured in the keyspace's unit of work: the cost of reading one record. Work is
+/// charged before it is done.
 #[derive(Clone, Debug)]
 pub struct WorkBudget {
     steps: u64,

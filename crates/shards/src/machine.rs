@@ -300,8 +300,8 @@ impl ShardHost {
         // While the member is still opening its data, drop the connection. The peer reconnects.
         if member.is_open() {
             let serving = member.ask(|node| async move {
-                // If the socket cannot move to this thread's executor, it still works on the old
-                // one.
+                // If the socket cannot move to this thread's executor, it keeps working on its
+                // original executor.
                 drop(stream.move_to_this_thread());
                 drop(node.serve_peer(stream).await);
             });

@@ -27,13 +27,14 @@ use crate::world::TraceMode;
 /// The settings that all seeds of a campaign share.
 #[derive(Clone, Debug)]
 pub struct Campaign {
-    /// Runs a toy instead of the real node.
+    /// Runs a toy store with this defect instead of the real nodes, to test the simulator itself.
     pub toy: Option<Defect>,
     /// The name of a profile. Without one, each seed chooses its own cluster, with all kinds of
     /// faults.
     pub profile: Option<String>,
-    /// The command families of the swarm. If they are not specified, each seed of the
-    /// [`SWARM_PROFILES`] and of a campaign without a profile chooses its own.
+    /// The command families that the swarm workload mixes into a run. If they are not specified,
+    /// each seed chooses its own families, both for the [`SWARM_PROFILES`] and in a campaign
+    /// without a profile.
     pub families: Option<EnabledFamilies>,
     /// Whether the nodes' disks persist the data that they report as synced.
     pub disks: Durability,
@@ -73,8 +74,8 @@ pub const SWARM_PROFILES: &[&str] = &["policy", "shards", "growth"];
 /// How many failing seeds are shrunk; the others most likely have the same cause.
 const SHRUNK_MAX: u64 = 3;
 
-/// The profile `beyond`, but lease reads are judged as if the clocks were right. This is the
-/// control, which must fail.
+/// The name of a negative control, which must fail. It runs the profile `beyond`, whose clock
+/// faults invalidate leader leases, but checks lease reads as if the clocks were right.
 pub const CONTROL: &str = "beyond-judged";
 
 /// The campaign tolerates one undecided key group per this many seeds. A group is undecided if the
@@ -222,7 +223,8 @@ impl Campaign {
                     }
                     "groups" => RunSettings { shards: 2, together: true, ..usual },
                     "members" => RunSettings { spares: 2, ..usual },
-                    // A single node has no other node to fetch its state from.
+                    // Half of the seeds have a single node, which cannot fetch its state from
+                    // another node.
                     "power" => RunSettings { nodes: 1 + 2 * (seed % 2), padding: 1500, ..usual },
                     // Each write spans several sectors, so that part of it survives a lost sector.
                     "doubt" => RunSettings { padding: 1500, ..usual },

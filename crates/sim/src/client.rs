@@ -61,8 +61,8 @@ pub struct ClientContext {
     pub stopping: Rc<Cell<bool>>,
     /// The nodes' addresses for clients.
     pub nodes: Rc<[String]>,
-    /// The number of addresses in `nodes` that clients use. Each address without a node would cost
-    /// a client a second.
+    /// The number of addresses in `nodes` that clients use. A client would waste a second on each
+    /// address at which no node runs.
     pub in_use: Rc<Cell<usize>>,
     /// A prefix that makes every written value longer.
     pub padding: Rc<str>,

@@ -409,7 +409,8 @@ impl Cluster {
         let (restarts, name) = (slot.starts, slot.name.clone());
         slot.starts += 1;
         let entrance = slot.entrance;
-        // Trying an address without a node costs a joining node a quarter of a minute.
+        // List only hosts that run a node, because a joining node wastes about 15 seconds on each
+        // address without one.
         let known = self.members.iter().zip(&self.slots);
         let known =
             known.filter(|(_, slot)| matches!(slot.part, HostRole::Node | HostRole::Leaving));

@@ -106,8 +106,8 @@ const BRANCHES: &[&str] = &[
     "swarm: a subscriber received messages",
 ];
 
-/// The branches that 200 seeds reach only a few times. After a change to the seeds, 200 seeds may
-/// miss them.
+/// The branches that a campaign of 200 seeds reaches only a few times. Any change to what the seeds
+/// generate could make such a campaign miss them.
 const RARE_BRANCHES: &[&str] = &[
     "ambush at ChangesMembers: the power of one fails",
     "ambush at InstallsSnapshot: the power of one fails",
@@ -137,8 +137,8 @@ const SHARD_BRANCHES: &[&str] = &[
     "swarm: a quota refused a write",
 ];
 
-/// Returns the faults and branches that the campaign should have covered but did not. With
-/// `strictly`, a small number of seeds is no excuse.
+/// Returns the faults and branches that the campaign should have covered but did not. Unless
+/// `strictly` is set, a campaign with too few seeds is not checked.
 pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
     if !strictly && summary.seeds < SEEDS_MIN {
         return Vec::new();

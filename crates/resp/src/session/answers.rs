@@ -24,8 +24,8 @@ const LONG_PAIRS: usize = PIECE_BYTES / 32;
 impl Session {
     /// Queues `reply` as the reply to the current command, or an error if memory is insufficient.
     pub(crate) fn reply(&mut self, reply: Reply) {
-        // A command that the front-end executes itself changes nothing if its reply is large, so an
-        // error can safely replace that reply.
+        // The commands that the front-end executes itself produce large replies only if they modify
+        // nothing, so an out-of-memory error can safely replace the reply.
         let bytes = encode::bytes(&reply);
         if let Err(error) = self.replies.check_memory(bytes) {
             self.answer(&Err(error));

@@ -123,7 +123,8 @@ impl Session {
         {
             return self.refuse(spec, of, Ok(reply));
         }
-        // A pub/sub command gets here during loading only if the node is shutting down.
+        // Pub/sub commands normally wait until the node has loaded its data. They reach this check
+        // during loading only if the node is shutting down.
         let needs_member = !flags.has(Flags::ANYTIME) || flags.has(Flags::PUBSUB);
         if needs_member && self.server.is_loading() {
             return self.refuse(spec, of, Err(Error::loading()));
@@ -336,9 +337,10 @@ impl Session {
         let read = self.track_read(spec, args);
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
-        // Block later commands in two cases: building this reply is expensive (DUMP, LCS), or the
-        // next command may call a Lua function that a shard has yet to copy, even a shard that the
-        // first split creates meanwhile.
+        // Block the connection's later commands in two cases. First, building this reply may be
+        // expensive (DUMP, LCS). Second, this command may change the Lua functions, and the next
+        // command must not run until every shard has copied the change, including a shard that the
+        // cluster's first split creates meanwhile.
         if finish.is_work() || is_shared {
             self.blocked = StallReason::Answers;
         }

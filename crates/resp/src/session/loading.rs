@@ -33,9 +33,9 @@ impl Session {
             Id::Auth | Id::Hello => self.has_unknown_credentials(spec, args),
             Id::Acl | Id::Monitor | Id::Watch => true,
             Id::Client if is(args.at(1), "TRACKING") => true,
-            // LASTSAVE and SHUTDOWN borrow this ID.
+            // LASTSAVE and SHUTDOWN have no command ID of their own, and use the ID of SYNC.
             Id::Sync => flags.has(Flags::ANYTIME),
-            // These clients ask another node instead.
+            // Sentinel and Cluster clients need not wait, because they can ask another node.
             Id::Sentinel | Id::Cluster => false,
             _ => {
                 spec.family == Family::PubSub

@@ -71,7 +71,8 @@ impl Session {
         };
         let (answer, bytes) = ready!(job.poll(cx));
         self.preparing = None;
-        // The size is not final for a transaction, if the front-end has yet to add its own replies.
+        // The measured size of an EXEC reply is not final if the front-end has yet to merge its own
+        // replies into it.
         let may_grow = matches!(
             self.replies.next_other(),
             Some(ResponseAction::Multi { splice, .. }) if !splice.is_remote()
@@ -112,8 +113,8 @@ impl Session {
             }
             _ => (ReplyConversion::Plain, Vec::new()),
         };
-        // Start the job even if the worker thread has no free permit, because no memory limit would
-        // count a response that waits for one.
+        // Start the job even if the worker thread has no free permit, because the memory of a
+        // response that waits for a permit would not count against any limit.
         self.server.shared.worker.run(
             &*self.server.env.tasks,
             self.server.shared.worker.permit(),

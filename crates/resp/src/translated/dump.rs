@@ -50,8 +50,8 @@ fn named(kind: &[u8], words: &[Reply]) -> Option<Vec<ValuePiece>> {
     match Kind::from_name(kind)? {
         Kind::Stream => words::stream(&mut words),
         Kind::Json => words::document(words.next()?).map(|piece| vec![piece]),
-        // KV.CONTENT never returns these types with a type name. Each has its own reply format, as
-        // in released versions.
+        // KV.CONTENT never prefixes these types with a type name. Each type has its own reply
+        // format, which must stay compatible with released versions.
         Kind::String | Kind::List | Kind::Set | Kind::Zset | Kind::Hash => None,
     }
 }

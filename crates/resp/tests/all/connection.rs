@@ -95,7 +95,7 @@ fn a_command_that_redis_serves_while_loading_waits_for_the_data() {
         ("CLIENT LIST", "$"),
         ("ACL USERS", "*1\r\n"),
         ("AUTH nobody secret", "-WRONGPASS "),
-        // Only a node that has loaded its data knows whether it has these commands.
+        // A node knows whether it supports LASTSAVE and SHUTDOWN only once it has loaded its data.
         ("LASTSAVE", "-ERR unknown command"),
         ("SHUTDOWN", "-ERR unknown command"),
     ] {

@@ -216,8 +216,9 @@ impl Vm {
         let read = || lua.load(&compiled.bytecode).set_mode(ChunkMode::Binary).into_function();
         let chunk = limited(lua, meter.limit_bytes.get(), read)?;
         meter.settle(lua, 0)?;
-        // Bound the largest value by the longest constant. With the size of the whole library as
-        // the bound, each instruction would be charged as hundreds.
+        // The meter charges each instruction according to the script's largest value, so start with
+        // the longest string constant. With the size of the whole library, each instruction would
+        // cost as much as hundreds of instructions.
         meter.largest_bytes.set(compiled.findings.constant_bytes);
         Ok(chunk)
     }

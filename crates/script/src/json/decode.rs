@@ -221,8 +221,9 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Adds `value` to its container, unless it is `None` because it is there already. Then closes
-    /// all containers that end here, and returns the outermost value if that is complete.
+    /// Adds `value` to the innermost open array or object. `None` means that the value has already
+    /// been added. Then closes all containers that end at this position, and returns the outermost
+    /// value if that is complete.
     #[inline]
     fn add(
         &mut self,

@@ -15,8 +15,8 @@ use crate::run::RunState;
 const TOKEN_BYTES_MAX: usize = 64;
 /// The cost of formatting a number with a fraction.
 const FRACTION_STEPS: usize = 500;
-/// The most pairs that are read ahead from all open objects together. Each takes two of mlua's 8000
-/// handles.
+/// The maximum number of key-value pairs that the encoder reads ahead, over all objects that it is
+/// encoding. Each pair takes two of the 8000 references to Lua values that mlua can hold.
 const AHEAD_PAIRS_MAX: usize = 1024;
 
 pub(super) fn encode(lua: &Lua, cjson: &Cjson, value: &Value) -> mlua::Result<Vec<u8>> {
@@ -31,8 +31,9 @@ struct Encoder<'a> {
     run: &'a RunState,
     settings: Settings,
     out: Vec<u8>,
-    /// The next pairs of the open objects, of which the last is written first. Reading them in one
-    /// pass is several times cheaper than calling Lua's `next` for each.
+    /// The key-value pairs that were read ahead from the objects being encoded, as a stack: the
+    /// last pair is written first. Reading the pairs in one pass is several times cheaper than
+    /// calling Lua's `next` for each pair.
     ahead: Vec<(Value, Value)>,
 }
 
@@ -104,7 +105,7 @@ impl Encoder<'_> {
 
     /// Appends the first pairs of `table` to `ahead`. Returns whether these are all of its pairs.
     fn read_ahead(&mut self, table: &Table) -> mlua::Result<bool> {
-        // Leave half of the space to the objects inside this one.
+        // Use only half of the free capacity of `ahead`, leaving the rest for nested objects.
         let end = self.ahead.len().midpoint(AHEAD_PAIRS_MAX);
         visit(table, |key, value| {
             self.run.meter.charge(self.lua, VALUE_STEPS)?;
@@ -234,7 +235,7 @@ impl Encoder<'_> {
     /// The last index of a list; `None` if the table is not a list.
     fn length(&self, table: &Table) -> mlua::Result<Option<u64>> {
         let (mut last, mut items) = (0, 0);
-        // A value that is read as `bool` needs no handle.
+        // Read each unused value as a `bool`, so that mlua creates no reference to the value.
         let is_list = visit(table, |key, _: bool| {
             self.run.meter.charge(self.lua, VALUE_STEPS)?;
             let Some(key @ 1..) = key.as_u64() else { return Ok(false) };

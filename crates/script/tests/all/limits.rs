@@ -216,7 +216,7 @@ fn long_running_cjson_encode_and_cmsgpack_pack_calls_are_halted() {
         ("return cjson.encode(t)", Err(StopReason::TooLong)),
         ("return cmsgpack.pack(t)", Err(StopReason::TooLong)),
     ] {
-        // The code that builds the tables asks the host, too.
+        // Allow enough `go_on` calls for the code that builds the tables, which is metered too.
         let mut host = MockHost { patience: Some(600), ..MockHost::default() };
         assert_eq!(run(&mut machine, &format!("{emptied} {end}"), &mut host), result, "{end}");
     }
@@ -403,8 +403,8 @@ fn every_function_survives_many_arguments() {
     assert_eq!(run(&mut machine, script, &mut MockHost::default()).as_deref(), Ok("1"));
 }
 
-/// The order of a table's keys reveals their hashes. With equal hashes, reading a queue's jobs
-/// would take quadratic time.
+/// The test detects hash collisions through the iteration order of a table's keys. If such strings
+/// had equal hashes, a script that reads a queue's jobs would take quadratic time.
 #[test]
 fn long_strings_that_differ_only_in_their_first_bytes_get_different_hashes() {
     let mut machine = Interpreter::new(Limits::default());

@@ -54,7 +54,8 @@ pub enum Sortable {
     No,
     /// Strings sort by their folded form.
     Normalized,
-    /// Strings sort by their bytes. JSON, NUMERIC and CASESENSITIVE imply this UNF option.
+    /// SORTABLE UNF: strings sort by their bytes. A JSON index, a NUMERIC field and CASESENSITIVE
+    /// each imply UNF.
     Unnormalized,
 }
 

@@ -235,7 +235,7 @@ impl<'a, 'q> Parser<'a, 'q> {
         Ok(())
     }
 
-    /// Reads an adjacent term, or a `$name` whose value is returned.
+    /// Reads a term that follows without whitespace. For a `$name`, returns the parameter's value.
     pub(super) fn term_or_parameter(&mut self) -> Result<&'q [u8], Error> {
         if self.scanner.accept_adjacent("$") {
             return self.parameter();

@@ -39,7 +39,8 @@ fn rare_words_repeated_words_and_short_documents_come_first() {
     assert_eq!(order(&["green tea x", "green tea"], "\"green tea\"", "LIMIT 0 1"), [1]);
 }
 
-/// The store of `LangGraph` for JavaScript takes the first match as the item of a namespace.
+/// The JavaScript store of `LangGraph` looks up an item by searching for its namespace and taking
+/// the first result, so the exact match must rank first.
 #[test]
 fn an_exact_match_ranks_above_longer_dotted_names_and_stemmed_matches() {
     for other in ["team.ada", "team.ada.notes", "team.it", "teams"] {

@@ -206,8 +206,9 @@ impl ShardHost {
         let (parts, mut census) = parts.map_err(|it| {
             Error::not_applied(format!("a shard's response can't be decoded: {it}"))
         })?;
-        // Only retention needs the census, so a client of an earlier release can still check the
-        // backups that it downloads.
+        // Include the census (each shard's key counts per database) only in scheduled backups,
+        // whose retention policy needs it. Without a census, a client of an earlier release can
+        // still check the backups that it downloads.
         let is_for_retention =
             reader == ConsumerKind::Schedule && self.root().format() >= CENSUS_FORMAT;
         if !is_for_retention || census.iter().any(Vec::is_empty) {

@@ -35,7 +35,8 @@ pub(crate) const LARGEST_MESSAGE_BYTES: usize = 3 * OUTPUT_BYTES_MAX;
 /// How long a node that is shutting down waits for other nodes to close the connections on which
 /// they forward client commands.
 const LINK_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause between two attempts to send the receipt of a broken link.
+/// The pause between two attempts to send a `ResponseAck`, which tells another node how many
+/// responses arrived before a forwarding connection broke.
 const RECEIPT_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The first message on a connection that forwards client commands. Any other first message is a
@@ -65,7 +66,8 @@ pub(crate) struct Connections {
 pub(crate) struct AcceptedLink {
     pub(crate) connection: Connection,
     node_name: String,
-    /// The ID of a link. Versions before 0.6.0 send no ID, and accept no receipt.
+    /// The ID of the connection if it forwards client commands, for use in a later `ResponseAck`.
+    /// Versions before 0.6.0 send no ID, and accept no `ResponseAck`.
     link: Option<u64>,
 }
 
@@ -134,7 +136,8 @@ async fn refuse(mut connection: Connection, why: &str, returns: &PopRequeuer) {
     // Wait for the peer to close the connection. Closing it here could discard the refusal before
     // the peer has read it.
     while let Ok(message) = receive(&mut connection).await {
-        // A receipt needs no member, and the member may have moved away since the link broke.
+        // Accept a `ResponseAck` even on a refused connection. Handling it needs no shard member,
+        // and the member may have moved away since the forwarding connection broke.
         if let Some(receipt) = ResponseAck::decode(message) {
             returns.settle(receipt);
         }
@@ -146,7 +149,8 @@ impl ShardHost {
         &self.0.connections
     }
 
-    /// Counts the returns of popped elements that this node's relays have not completed yet.
+    /// Counts this node's pending operations that put undelivered popped elements back into their
+    /// keys.
     pub fn reclaiming(&self) -> usize {
         self.connections().returns.pending()
     }
@@ -189,7 +193,8 @@ impl ShardHost {
         let stream = self.root().dial_shard(name, shard).await.map_err(io::Error::other)?;
         let mut connection = framed(&self.0.env, self.root(), stream);
         connection.send(receipt.encode());
-        // Write first, because a node without a member responds before it reads the receipt.
+        // Flush before reading, because a node without a member of the shard sends its refusal
+        // before it reads the `ResponseAck`.
         poll_fn(|cx| Poll::Ready(connection.flush(cx))).await?;
         receive(&mut connection).await.map(drop)
     }
@@ -298,7 +303,8 @@ impl ShardHost {
         };
         let (mut serving_guard, served) = oneshot::channel::<()>();
         member.spawn(move |env, node| {
-            // If the socket cannot move to this thread's executor, it still works on the old one.
+            // If the socket cannot move to this thread's executor, it keeps working on its original
+            // executor.
             drop(stream.move_to_this_thread());
             let serving = Box::pin(serve(env, node, stream, serve_context, began));
             Box::pin(async move { first(serving, serving_guard.closed()).await })

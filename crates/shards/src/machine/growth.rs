@@ -347,8 +347,8 @@ fn next_parent<'a>(overview: &'a ClusterOverview, sizes: &Sizes) -> Option<(Shar
 fn plan_next(machine: &ShardHost, overview: &ClusterOverview) -> Result<(), String> {
     let is_cleaning = |shard| overview.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
     let layout = overview.layout.clone();
-    // The two sides of a split by prefix have the same slots, so a sample by slots could include
-    // the other side's keys until those keys are deleted.
+    // After a split by key prefix, both shards have the same slots. Wait until each shard has
+    // deleted the other shard's keys, because a size sample by slots would include those keys.
     if !layout.is_slots_only() && overview.shards().any(is_cleaning) && has_all_leaders(overview) {
         return Ok(());
     }

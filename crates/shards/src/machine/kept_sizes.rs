@@ -14,7 +14,8 @@ use crate::member::Member;
 
 /// The shortest pause between two samples of a shard.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
-/// A pause is at least this many times as long as the sample, which can take seconds on disk.
+/// The pause after a sample is at least this many times the duration of the sampling, which can
+/// take seconds with the disk engine.
 const PAUSE_FACTOR: u32 = 100;
 
 /// The latest samples of the shards that this node leads.
@@ -28,15 +29,16 @@ pub(super) struct SizeCache {
 struct Sample {
     /// `None` if the sample failed.
     bytes: Option<u64>,
-    /// The number of shards in the cluster. A split makes the sample obsolete.
+    /// The number of shards in the cluster when the sample was taken. A split makes the sample
+    /// obsolete.
     shards: u16,
     ended_at: Mono,
     pause: Duration,
 }
 
 impl ShardHost {
-    /// Returns the estimate for `shard`. A member without a sample, such as a new leader, repeats
-    /// the last reported estimate.
+    /// Returns the estimated size of the non-evictable keys in `shard`. If this node has no sample,
+    /// for example because it has just become the leader, returns the last reported estimate.
     pub(super) fn kept_size(&self, overview: &ClusterOverview, shard: ShardId) -> u64 {
         let own = self.0.kept_sizes.borrow().samples.get(&shard).and_then(|sample| sample.bytes);
         own.or_else(|| overview.table.shards.get(&shard).map(|row| row.kept_bytes)).unwrap_or(0)

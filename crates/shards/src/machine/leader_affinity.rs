@@ -72,8 +72,8 @@ impl AffinityTracker {
         }
         if leader != 0 && leader != self.last_leader {
             self.last_leader = leader;
-            // Every replica starts the `TRANSFER_INTERVAL`, because any replica can become the
-            // leader later.
+            // Leadership has moved to the client node, so start the `TRANSFER_INTERVAL`. Every
+            // replica does this, because any replica can become the leader later.
             if self.client_node == Some(leader) {
                 self.next_transfer = now + TRANSFER_INTERVAL;
             }

@@ -165,7 +165,8 @@ impl ClusterOverview {
         is_confirmed.then_some(reason)
     }
 
-    /// Returns true if `group` has keys on the cache list that the policy can evict.
+    /// Returns true if `group` has keys that are listed as evictable (`quorate cache add`), and
+    /// that the eviction policy can evict.
     pub(super) fn is_cache(&self, group: &Status) -> bool {
         self.root.eviction.policy.evicts() && group.can_evict_caches == Some(true)
     }

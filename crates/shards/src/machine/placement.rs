@@ -232,8 +232,9 @@ impl Cluster {
     }
 
     /// Rates the zone distribution of `shard` after removing the voter `from` and adding the voter
-    /// `to`; lower is better. Returns the number of voters by which zones exceed a minority, and
-    /// whether the preferred leader zone has no voter. A node without a zone counts toward no zone.
+    /// `to`; lower is better. Returns how many voters must move so that no zone has more than a
+    /// minority of the voters, and whether the preferred leader zone has no voter. A node without a
+    /// zone counts toward no zone.
     fn zone_cost(&self, shard: &Shard, from: Option<&str>, to: Option<&str>) -> (usize, bool) {
         let staying = shard.voters.iter().map(String::as_str).filter(|name| Some(*name) != from);
         let spread = ZoneSpread::of(staying.chain(to).map(|name| self.zone(name)));

@@ -22,7 +22,7 @@ pub(super) async fn set(
     prefixes: &[Prefix],
     bytes: Option<u64>,
 ) -> Result<AdminReply, Error> {
-    // The reports show which engines the other nodes use.
+    // Wait for the other nodes' status reports, which show the storage engines that they use.
     await_reports(env, root).await;
     let change = async |overview: &ClusterOverview| {
         Ok(match (bytes, root.lack_of_quotas()) {

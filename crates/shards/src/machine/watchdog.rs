@@ -11,7 +11,8 @@ use quorate_env::Mono;
 use super::overview::ClusterOverview;
 
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);
-/// After this many restarts, a snapshot transfer only progresses by exceeding its best attempt.
+/// Once a snapshot transfer has restarted this many times, received bytes count as progress only
+/// when they exceed the furthest earlier attempt.
 const RESTARTS_MAX: u64 = 3;
 
 /// Identifies one transfer of a shard's data to a target node.

@@ -21,8 +21,9 @@ use super::submission::ClientRequest;
 
 impl Client {
     /// Takes over the client's session on the root group. `blocking` is a copy of the session's
-    /// last outstanding request, if that request is a blocking command. The last change of users,
-    /// functions or settings is followed by `since_shared_change` requests.
+    /// last outstanding request, if that request is a blocking command. `since_shared_change` is
+    /// the number of requests that the session has submitted since its last change of users,
+    /// functions or settings.
     pub(super) fn adopt(
         &mut self,
         routes: &Routes,
@@ -69,7 +70,8 @@ impl Client {
         }
         let Resubmission { request, consistency, acl_version, sender } = kept;
         let work = match request {
-            // The remaining timeout of a blocking command is unknown here.
+            // Do not make a blocking command retryable here, because its remaining timeout is
+            // unknown.
             Request::Command(call) if call.spec.may_wait(call.args.as_args()) => return,
             Request::Command(call) => routes.buffer_pool.save(&call.as_call()),
             Request::Transaction(transaction) => RequestBody::Transaction(Box::new(transaction)),

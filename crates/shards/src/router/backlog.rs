@@ -12,8 +12,9 @@ use super::group_set::GroupSet;
 use super::retry_timer::RetryClock;
 use super::upstream_sessions::RequestPartId;
 
-/// What must happen before a queue may send its parts. Each phase includes the duties of the phases
-/// above it, so an event never moves a queue to a lower phase.
+/// What must happen before a queue may send its parts. The phases are ordered from `Open` (lowest)
+/// to `KeysMoved`. Each phase includes the conditions of the lower phases, so a new disruption
+/// never moves a queue to a lower phase.
 ///
 /// | from | event | to |
 /// | --- | --- | --- |
@@ -31,10 +32,11 @@ pub(super) enum QueueState {
     Open,
     /// The queue waits for the client's outstanding responses from the shard.
     Draining,
-    /// The queue also needs a replay, because later requests may have overtaken a held part.
+    /// As for `Draining`. The router must then also recheck the order of the client's requests (a
+    /// replay), because later requests may have overtaken a held part.
     Rejected,
-    /// The queue also waits for the other shards in this phase, because their rejected parts may
-    /// now belong to this shard.
+    /// As for `Rejected`. The queue also waits for the responses from all other shards whose queues
+    /// are in this phase, because the parts that they reject may now belong to this shard.
     KeysMoved,
 }
 
@@ -53,11 +55,14 @@ pub(super) struct Backlog {
     /// The router must advance the queues at the end of this event loop iteration.
     pub(super) is_due: bool,
     pub(super) clock: RetryClock,
-    /// The parts whose unread responses may have paused their shards, in the order of arrival.
+    /// The parts with large unread responses, in order of arrival. A shard may withhold the
+    /// client's later responses until these responses are read.
     pub(super) large_responses: VecDeque<RequestPartId>,
-    /// The size of the unread responses that no longer pause their shards, so that a drain can end.
+    /// The total size of the unread responses that were exempted from backpressure, so that their
+    /// shards send the remaining responses for which a queue waits.
     pub(super) unpaused_bytes: usize,
-    /// How often a replay has examined a request, or a part has left its queue.
+    /// For tests: counts the requests that replays have examined, plus the parts that have left a
+    /// queue.
     #[cfg(test)]
     pub(super) visits: usize,
 }
@@ -106,7 +111,8 @@ impl Backlog {
         self.large_responses.push_back(part_id);
     }
 
-    /// Returns the queues that must wait if the `busy` shards owe the client a response.
+    /// Returns the queues that cannot send yet, given that the client has outstanding responses
+    /// from the `busy` shards.
     pub(super) fn waiting_for(&self, busy: GroupSet) -> impl Iterator<Item = (ShardId, &Queue)> {
         let queues = self.queues.iter().map(|(shard, queue)| (*shard, queue));
         let is_split_busy = queues

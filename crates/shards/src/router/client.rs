@@ -232,7 +232,8 @@ impl Client {
         }
     }
 
-    /// Handles a response that pauses the later responses on `upstream` until the client reads it.
+    /// Handles a large response. Until the client reads it, the member on `upstream` may withhold
+    /// the client's later responses.
     #[inline(never)]
     fn on_large_response(
         &mut self,
@@ -241,7 +242,8 @@ impl Client {
         response: &mut Response,
     ) {
         let next = self.sessions.find(upstream).and_then(|session| session.sent.front());
-        // The client cannot read one part of a response without the other parts.
+        // If the next response belongs to the same request, lift the backpressure: the client can
+        // read the merged response only after all of its parts have arrived.
         if next.is_some_and(|next| next.0 == id.0)
             && let Some(reservation) = &mut response.reservation
         {

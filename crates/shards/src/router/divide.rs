@@ -38,7 +38,8 @@ pub(super) fn keys_of<'a>(work: &'a RequestBody) -> Vec<Key<'a>> {
     keys
 }
 
-/// Groups `keys` so that the planned split separates no group, and returns one part per group.
+/// Partitions `keys` into request parts, so that the keys of each part belong to one shard both
+/// before and after the planned split.
 pub(super) fn parts(layout: &Rc<Layout>, keys: &[Key<'_>]) -> Vec<RequestPart> {
     let mut groups = BTreeMap::<_, (FullScope, Vec<usize>)>::new();
     for &Key { position, db, name } in keys {

@@ -183,9 +183,11 @@ pub(super) struct Exchange {
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) batches: VecDeque<Batch>,
-    /// Later batches, which the member must not take until their round of writes is complete.
+    /// Request batches that are held back for group commit. The member must not take them until the
+    /// node's current round of writes is complete.
     pub(super) gathered: VecDeque<Batch>,
-    /// Other relays on the member's thread that have batches of the same round.
+    /// The wakers of other relays on the member's thread that have batches of the same group commit
+    /// round. This exchange's relay must wake them.
     pub(super) other_relays: Vec<Waker>,
     /// Empty batches that the relay has returned, so that the router can reuse their buffers.
     pub(super) spare: Vec<Batch>,
@@ -234,7 +236,8 @@ impl Exchange {
         if bytes <= quorate_api::limits::UNREAD_BYTES_FREE {
             return Ok(());
         }
-        // All sessions share one account, so they must also share that account's allowance.
+        // All sessions share one account, so the pool's allowance per account applies to all
+        // sessions together.
         self.unread_bytes.check_reply(bytes)
     }
 
@@ -273,7 +276,7 @@ impl Drop for Exchange {
     }
 }
 
-/// The exchanges that have [gathered](State::gathered) batches.
+/// The exchanges that [hold back](State::gathered) request batches for group commit.
 #[derive(Default)]
 pub(super) struct PendingExchanges {
     /// Each exchange, with its shard if the member is local.
@@ -292,8 +295,9 @@ impl PendingExchanges {
                 wakers.extend(exchange.lock().release_gathered());
             }
             last.update_and_wake(|state| {
-                // Only a relay that is woken now may take over the wakers. Any other relay may not
-                // have started yet, or may itself depend on one of these relays to wake it.
+                // Delegate the wake-ups only to a relay that this call wakes. A relay without a
+                // registered waker may not have started yet, or may itself be waiting for one of
+                // the other relays to wake it.
                 if !state.is_member_closed && state.relay_waker.is_some() {
                     state.other_relays.append(&mut wakers);
                 }

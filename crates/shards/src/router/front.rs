@@ -1,7 +1,8 @@
-//! The router of a front thread (`docs/design/shards.md`).
+//! The router of a front thread, which is an additional thread that serves busy Redis connections
+//! (`docs/design/shards.md`).
 //!
 //! Such a router has its own upstreams, and follows splits and moves like another node's router.
-//! The [`ShardHost`] stays on the main thread, which publishes a [`RoutingSnapshot`] of the machine
+//! The [`ShardHost`] stays on the main thread, which publishes a [`RoutingSnapshot`] of its state
 //! and opens upstreams on request. The root group is one more upstream, for scripts without keys.
 
 use std::rc::Rc;
@@ -30,8 +31,8 @@ use crate::ShardHost;
 /// Work that a front thread delegates to the main thread.
 type Job = Box<dyn FnOnce(&NodeShardAccess) + Send>;
 
-/// A copy of the machine's state. An outdated copy is safe, because a shard rejects requests for
-/// data that the shard no longer owns.
+/// A copy of the main thread's routing state, for front threads. An outdated copy is safe, because
+/// a shard rejects requests for data that the shard no longer owns.
 struct RoutingSnapshot {
     layout: Option<Arc<Layout>>,
     members: Vec<(ShardId, LocalMember)>,
@@ -58,7 +59,8 @@ impl RoutingSnapshot {
 pub struct MainThread {
     env: Env,
     view: watch::Receiver<RoutingSnapshot>,
-    /// Holding a sender keeps the channel open after the node has stopped, which a router requires.
+    /// The channel that signals route changes. A router requires this channel to stay open, so a
+    /// sender is held here even after the node has stopped.
     route_changes: watch::Sender<()>,
     /// The jobs for the main thread: at most a few for each shard, and large values to be freed.
     jobs: mpsc::UnboundedSender<Job>,
@@ -94,7 +96,8 @@ impl MainThread {
                         None => std::future::pending().await,
                     }
                 };
-                // The channel stays open as long as the machine exists.
+                // `changed` cannot fail, because the channel stays open as long as the `ShardHost`
+                // exists.
                 let change = async { drop(changes.changed().await) };
                 first(first(job, change), host.env.clock.sleep(RECHECK_INTERVAL)).await;
                 let previous = published.send_replace(RoutingSnapshot::of(&host));
@@ -122,8 +125,8 @@ impl MainThread {
         self.jobs.closed().await;
     }
 
-    /// Runs `job` on the main thread, and then refreshes the view. Drops `job` if the node has
-    /// stopped.
+    /// Runs `job` on the main thread, and then refreshes the routing snapshot. Drops `job` if the
+    /// node has stopped.
     fn run(&self, job: impl FnOnce(&NodeShardAccess) + Send + 'static) {
         drop(self.jobs.send(Box::new(job)));
     }

@@ -118,7 +118,8 @@ async fn withdraw(
         let drop = internal_call(CommandId::FtDropindex, creation.db, creation.args.get(1));
         session.submit_to(shard, drop.as_call());
         if next_answer(session).await == Ok(Reply::Ok) {
-            // The other creation may withdraw too, so "Index already exists" could be untrue.
+            // The concurrent FT.CREATE may drop its own index too, so "Index already exists" could
+            // be untrue.
             return Ok(Reply::err(
                 "the index was not created, because a concurrent FT.CREATE used the same name on \
                  another shard; create each index with its own name",

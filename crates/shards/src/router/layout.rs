@@ -18,9 +18,10 @@ pub(super) struct SlotRange {
 /// The namespace that the planned split creates.
 pub(super) struct NewNamespace {
     pub(super) id: NamespaceId,
-    /// The parent's version after the split.
+    /// The parent shard's ownership version after the split. A split that creates a namespace
+    /// changes this version instead of the slots.
     pub(super) version: u32,
-    /// The table after the split.
+    /// The mapping from keys to namespaces after the split.
     pub(super) namespaces: Arc<Namespaces>,
 }
 

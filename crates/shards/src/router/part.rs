@@ -35,8 +35,9 @@ pub(super) enum SplitSide {
     Parent,
     /// The keys move to the new shard. After the split, the parent rejects the part.
     Child,
-    /// The parent also rejects this part after the split, but would accept later requests for the
-    /// keys that stay. Those requests must therefore wait for the response.
+    /// The part covers both keys that move and keys that stay. After the split, the parent rejects
+    /// the part but would accept later requests for the keys that stay, so those requests must wait
+    /// for this part's response.
     Both,
 }
 
@@ -74,8 +75,8 @@ pub(super) struct RequestPart {
     /// merely be lagging.
     pub(super) forbids_stale_read: bool,
     /// A shard that has rejected the part and then executed a later write. That shard must not
-    /// receive the part again, because an adoption may have returned the part's keys to the shard
-    /// before that write.
+    /// receive the part again, because a reverted split (`shard adopt`) may have returned the
+    /// part's keys to the shard before that write.
     pub(super) overtaken_on: Option<ShardId>,
 }
 
@@ -142,7 +143,8 @@ impl RequestPart {
         part
     }
 
-    /// Sets the part's side, and the newest version of its shard for which the part is correct.
+    /// Records on which side of the planned split the part lies, and the newest ownership version
+    /// of its shard for which the part is routed correctly.
     #[inline]
     fn qualify(&mut self, layout: &Rc<Layout>, side: impl FnOnce(&NewNamespace) -> SplitSide) {
         self.routed_with = Some(Rc::clone(layout));
@@ -174,7 +176,8 @@ impl RequestPart {
                 SplitSide::Both
             }
             Scope::Slots { first, .. } if split.slots.contains(first) => SplitSide::Child,
-            // A whole namespace loses slots, so its shard rejects all later requests as well.
+            // If the scope is a whole namespace, a split by slots makes the shard reject all later
+            // requests with that scope as well, so none of them can overtake this part.
             Scope::Slots { .. } | Scope::Whole | Scope::Databases | Scope::Root => {
                 SplitSide::Parent
             }
@@ -240,8 +243,8 @@ impl RequestPart {
         self.routes_version != 0 && (is_indivisible || self.side == SplitSide::Child)
     }
 
-    /// Stops the part's unread response from pausing the shard's later responses. Returns the size
-    /// that counted towards such a pause.
+    /// Exempts the part's unread response from backpressure, so that the shard sends the client's
+    /// later responses. Returns the number of bytes that were exempted.
     pub(super) fn unpause_shard(&mut self) -> usize {
         match &mut self.state {
             State::Answered(Response { reservation: Some(it), .. }) => it.release_session_budget(),

@@ -16,8 +16,8 @@ use quorate_env::clock::Sleep;
 
 use super::exchange::Response;
 
-/// The longest time for which a response waits for the other shards. As with rounds of writes, a
-/// shorter limit would expire on a busy host although all shards are healthy.
+/// The longest time for which a response waits for the other shards. As with the group commit
+/// timeout for writes, a shorter limit would expire on a busy host although all shards are healthy.
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(10);
 /// The maximum number of reads that wait for each other. With more replies, one additional socket
 /// write is a negligible part of the cost.
@@ -66,8 +66,9 @@ impl ReadPipeline {
         ends_wait
     }
 
-    /// Returns whether the client must still wait for the response to its oldest request, even if
-    /// `is_answered` reports that response. Wakes `cx` when the wait times out.
+    /// Returns whether the response to the client's oldest request has arrived (`is_answered`), but
+    /// must be delayed until the pipeline's other reads are answered. Wakes `cx` when the delay
+    /// times out.
     #[inline]
     pub(super) fn must_wait(
         &mut self,

@@ -96,7 +96,8 @@ pub(super) struct Relay {
     /// the relay stops without waiting any longer.
     retire_timer: Option<Sleep>,
     returns: PopRequeuer,
-    /// `None` if the router is on this node, where no response can be lost.
+    /// The popped elements that were sent to a remote router and may not have arrived. `None` if
+    /// the router is on this node, where no response can be lost.
     sent_pops: Option<UnackedPops>,
 }
 
@@ -114,8 +115,8 @@ struct Client {
     may_wait: bool,
     /// The client's last request, if that request is a blocking pop.
     pop: Option<BlockingPop>,
-    /// The number in [`UnackedPops`] of the client's last response, if it contained popped
-    /// elements.
+    /// If the client's last response contained popped elements, the response number under which
+    /// [`UnackedPops`] keeps them.
     sent_pop: Option<u64>,
     /// The last wait status of the client's blocking command that was sent to the router.
     waiting: WaitState,
@@ -173,7 +174,8 @@ impl Relay {
         }
     }
 
-    /// Makes the relay keep the elements that it sends to a remote router.
+    /// Makes the relay keep the popped elements that it sends to a remote router, so that they can
+    /// be put back into their keys if the connection breaks.
     pub(super) fn with_sent_pops(mut self, sent_pops: UnackedPops) -> Self {
         self.sent_pops = Some(sent_pops);
         self

@@ -26,21 +26,23 @@ use super::part::{RequestPart, SplitSide};
 use super::routes::Routes;
 use super::submission::{ClientRequest, RequestKind};
 
-/// The size of the responses that a drain may collect beyond the limits of the client's sessions.
-/// The router discards the large responses to further reads, and repeats those reads.
+/// The maximum size of the unread responses that a client may accumulate beyond its sessions'
+/// limits while it waits for a shard's outstanding responses (a drain). Above this size, the router
+/// discards large responses to reads, and repeats those reads later.
 pub(super) const UNPAUSED_BYTES_MAX: usize = 2 * PIPELINE_BYTES_MAX;
 
-/// The shards on which some requests may have modified data.
+/// The shards on which a set of requests, such as all requests after a held part, may have modified
+/// data.
 #[derive(Clone, Copy, Default)]
 struct WrittenShards {
     all: GroupSet,
-    /// The shards on which one of those requests has an unknown outcome.
+    /// The shards on which one of these requests has an unknown outcome.
     unknown: GroupSet,
 }
 
 impl Client {
-    /// Advances each queue of the backlog as far as possible. Only a replay visits parts that stay
-    /// in their queue, so the router can call this function after every response.
+    /// Advances each queue of the backlog as far as possible. Apart from a replay, this does not
+    /// iterate over the parts that stay queued, so it is cheap enough to call after every response.
     pub(super) fn advance_backlog(&mut self, routes: &mut Routes) {
         self.expire_blocked_command(routes);
         self.recall_blocked_command(routes);
@@ -102,9 +104,9 @@ impl Client {
         }
     }
 
-    /// Unpauses each shard whose drain blocks the client's oldest request, to avoid a deadlock. A
-    /// shard pauses until the client has read its large responses, but the client cannot read them
-    /// before the response to its oldest request.
+    /// Lifts the backpressure on each shard whose drain blocks the client's oldest request, to
+    /// avoid a deadlock. A shard withholds further responses until the client has read its large
+    /// responses, but the client cannot read those before the response to its oldest request.
     fn unpause_drains(&mut self, routes: &Routes) {
         for part_id @ (sequence, index) in std::mem::take(&mut self.backlog.large_responses) {
             let submission = self.queue.get_mut(position_of(sequence, self.first_sequence));
@@ -206,7 +208,8 @@ impl Client {
                             writes.unknown.add(part.shard);
                         }
                     }
-                    // The reply may lack the effect of a rejected write.
+                    // This request followed a rejected request, so its reply may lack the effect of
+                    // a rejected write. Discard the reply, and send the request again.
                     Some(Ok(_))
                         if !is_overtaken
                             && submission.saved.is_some()
@@ -250,11 +253,13 @@ impl Client {
     }
 }
 
-/// Handles a held part on whose shard a later write may have taken effect. A retry could reorder
-/// the two, unless the shard has rejected the part because all of its keys have moved. The later
-/// write then has other keys, and only the shard itself must never receive the part again.
+/// Fails a held part that a later write on the same shard may have overtaken, because a retry could
+/// apply the two in the wrong order. The exception is a part that the shard rejected because all of
+/// its keys have moved. The later write then has other keys, so the part can be retried, though
+/// never on that shard.
 fn fail_unless_moved(part: &mut RequestPart, later_writes: WrittenShards) {
-    // A lost connection also looks like a rejection, but leaves the later writes unknown.
+    // A lost connection also looks like a rejection, but it leaves the later writes with an unknown
+    // outcome, so such a part fails.
     if part.has_moved_entirely() && !later_writes.unknown.contains(part.shard) {
         part.overtaken_on = Some(part.shard);
         return;

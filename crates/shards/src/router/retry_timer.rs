@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quorate_env::Mono;
 
-/// One attempt counts as at most the timeout divided by this number. A request can wait for
-/// admission on a busy member for much longer than the timeout, and must survive another split
-/// after that. Attempts still count for something, so that their number is bounded.
+/// One attempt uses up at most `1 / SLOW_ATTEMPTS_MAX` of a request's retry timeout. A request can
+/// wait for admission on a busy member for much longer than the timeout, and must still be retried
+/// if a split then rejects it. Slow attempts are not free, so that their number is bounded.
 const SLOW_ATTEMPTS_MAX: u32 = 16;
 
 /// The clock of one client's [`RetryTimer`]s. The clock stands still while held requests wait for a

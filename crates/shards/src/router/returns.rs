@@ -1,11 +1,11 @@
-//! Returns the popped elements that a relay could not pass to its router
+//! Puts popped elements back into their keys if a relay could not pass them to its router
 //! (`docs/design/blocking-commands.md`). The elements go through this node's own router, so they
 //! reach their key even after a split or a move.
 //!
 //! When a link to a remote router breaks, the relay can't know which responses have arrived. The
-//! relay therefore keeps its [`UnackedPops`], and the router sends a [`ResponseAck`] over a new
-//! connection. A router sends the receipt only after it has stopped reading the link, so no element
-//! is both delivered and returned.
+//! relay therefore keeps its [`UnackedPops`], and the router sends a [`ResponseAck`] (a *receipt*)
+//! over a new connection. A router sends the receipt only after it has stopped reading the link, so
+//! no element is both delivered and returned.
 
 use std::collections::BTreeMap;
 use std::rc::Weak;
@@ -22,11 +22,12 @@ use tokio::sync::Notify;
 use super::session::RoutedSession;
 use super::shared::RouterState;
 
-/// How long both nodes of a broken link try to exchange its receipt.
+/// How long the two nodes of a broken link try to exchange the `ResponseAck` that says how many
+/// responses arrived.
 pub(crate) const RECEIPT_TIMEOUT: Duration = Duration::from_secs(600);
 /// A response counts as received if its link is still open after this long.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(60);
-/// The tag of a receipt, which is the first message on its connection.
+/// The message tag of a `ResponseAck`, which is the first message on its connection.
 const RECEIPT: u8 = 32;
 
 /// A router's final count of the responses that it has received on a link.
@@ -44,7 +45,7 @@ impl ResponseAck {
         out
     }
 
-    /// Returns `None` if `message` is not a receipt.
+    /// Decodes `message`, or returns `None` if it is not a `ResponseAck`.
     pub(crate) fn decode(message: Bytes) -> Option<Self> {
         let mut reader = WireReader::new(message);
         reader.u8().ok().filter(|tag| *tag == RECEIPT)?;
@@ -145,7 +146,8 @@ impl PopRequeuer {
 pub(crate) struct UnackedPops {
     env: Env,
     returns: PopRequeuer,
-    /// The link's ID. It is random, so that a receipt matches no link of a restarted node.
+    /// The link's ID. It is random, so that a `ResponseAck` from before a restart of this node
+    /// matches no new link.
     pub(crate) link: u64,
     responses: u64,
 }
@@ -167,7 +169,8 @@ impl UnackedPops {
             sent.insert(number, (self.env.clock.now(), popped));
             return Some(number);
         }
-        // The receipt has arrived before this node noticed the end of the link.
+        // The router's `ResponseAck` arrived before this node noticed the end of the link, so this
+        // response cannot be delivered.
         self.returns.enqueue(vec![popped]);
         None
     }

@@ -61,7 +61,8 @@ impl Upstream {
         });
     }
 
-    /// Stores the batch in the exchange, from where any router of the node can release the batch.
+    /// Holds the batch back in the exchange for group commit. Whichever router of the node
+    /// completes the round of writes then releases the batch to the member.
     fn gather(&mut self, gathered: &mut PendingExchanges) {
         if self.batch.requests.is_empty() {
             return;
@@ -345,7 +346,8 @@ impl Routes {
         }
     }
 
-    /// Sends all request batches, unless they wait for more writes. Wakes `cx` if that times out.
+    /// Sends all request batches, unless group commit holds them back for more writes. Wakes `cx`
+    /// when that wait times out.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
         let Self { rounds, upstreams, unflushed, .. } = self;
         let mut for_each_unflushed = |act: &mut dyn FnMut(&mut Upstream)| {

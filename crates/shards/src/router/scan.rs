@@ -58,7 +58,7 @@ pub(super) fn merge(pages: Vec<Vec<Reply>>, parts: &[RequestPart]) -> Option<Rep
             Scope::Slots { last, .. } => cursor_of_slot(last + 1),
             _ => 0,
         };
-        // The cursor 0 stands for the end of all slots.
+        // Ignore cursors of 0, which mean that the scan has passed the last slot.
         cursors.extend([own, end_of_range].into_iter().filter(|cursor| *cursor != 0).min());
     }
     let cursors = cursors.into_iter();

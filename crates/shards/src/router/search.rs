@@ -103,7 +103,8 @@ impl IndexLookup {
         routes: &Routes,
     ) -> Answer {
         if !self.is_read {
-            // An earlier search of the same pipeline may have stored the location again.
+            // The command drops the index, so forget its location, which an earlier search of the
+            // same pipeline may have stored again.
             routes.node_wide.indexes.lock().forget(&self.name);
         } else if self.asks_all_shards && kind == RequestKind::Read {
             self.record_location(parts, &answers, routes);

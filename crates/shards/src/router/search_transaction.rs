@@ -82,7 +82,8 @@ fn element(reply: &Reply, position: usize) -> Option<&Reply> {
     if let Reply::Array(replies) = reply { replies.get(position) } else { None }
 }
 
-/// Returns whether a shard has the index of the command at `position`, unless the shard has failed.
+/// Returns whether the shard that sent `answer` has the index that the command at `position` names,
+/// or `None` if the shard has failed.
 fn has_index(answer: &Answer, position: usize) -> Option<bool> {
     element(answer.as_ref().ok()?, position).map(|reply| !is_missing_index(reply))
 }

@@ -206,8 +206,9 @@ impl RoutedSession {
         if let Some(root) = &mut self.direct
             && !self.shared.is_routing()
         {
-            // A follower can apply the first split and a later change of users in one iteration.
-            // The router, which another task is about to start, must hold back that reply.
+            // A follower can apply the cluster's first split and a later change of users in one
+            // event loop iteration. The reply to that change must wait until the new shard has
+            // copied it, so yield until another task has started the router.
             if self.since_shared_change < root.outstanding()
                 && self.shared.root.as_ref().is_some_and(|root| root.has_shards())
             {
@@ -260,8 +261,8 @@ impl RoutedSession {
     }
 }
 
-/// Returns the number of requests `since` the last change of users, functions or settings, after
-/// another request with the commands `specs`.
+/// Updates `since`, the number of requests since the last change of users, functions or settings,
+/// for a new request with the commands `specs`. Returns 0 if that request is such a change.
 #[inline]
 fn count_request(since: usize, specs: impl IntoIterator<Item = &'static Spec>) -> usize {
     let is_change = specs.into_iter().any(|spec| spec.routing == Routing::Shared);
@@ -278,7 +279,8 @@ fn is_successful_change(answer: &Answer) -> bool {
 #[inline]
 fn update_script_cache(scripts: &SharedScripts, work: &RequestBody) {
     let update = |call: Call<'_>| match call.spec.id {
-        // Inside a transaction, SCRIPT LOAD reaches only one shard.
+        // Also cache the body of SCRIPT LOAD, because inside a transaction that command reaches
+        // only one shard.
         Id::Eval | Id::ScriptLoad => scripts.lock().remember(call.args.at(1)),
         Id::ScriptFlush => *scripts.lock() = ScriptCache::default(),
         _ => {}

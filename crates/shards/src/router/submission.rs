@@ -113,15 +113,17 @@ impl RequestParts {
     }
 }
 
-// Every peer can decode the commands of format 6, and those of format 7 are never routed. The
-// router must refuse newer commands until the cluster has their format, because a node closes a
-// shared link on which a command is unknown.
+// Every peer can decode the commands of cluster format 6, and the commands of format 7 are never
+// routed to a shard. If a newer format adds commands, the router must refuse them until the cluster
+// uses that format, because a node that receives an unknown command closes the connection, which
+// many clients share.
 const _: () = assert!(FORMAT_NEWEST == 7);
 
 /// Returns which side of the planned split would execute `work`.
 #[cold]
 fn side_of(work: &RequestBody, new: &NewNamespace) -> SplitSide {
-    // The cache list is irrelevant, because divided and refused requests have the same side.
+    // The list of evictable prefixes only decides whether a request is divided or refused. Both
+    // cases yield `SplitSide::Both`, so an empty list suffices.
     match decide(&new.namespaces, || PrefixSet::EMPTY, work.as_request()) {
         RoutingDecision::One(scope) | RoutingDecision::Import(scope)
             if scope.namespace == new.id =>

@@ -63,8 +63,9 @@ pub(super) struct UpstreamSessions {
     scripts_in_flight: BTreeSet<(Destination, Sha)>,
 }
 
-/// A shard, a version and a slot. During a split, a shard can reject one request and accept the
-/// next request only if their destinations differ.
+/// A request's shard, the shard's expected ownership version, and the request's first slot. During
+/// a split, a shard can reject one request and accept the next request only if their destinations
+/// differ.
 type Destination = (ShardId, u32, u16);
 
 fn destination_of(part: &RequestPart) -> Option<Destination> {
@@ -133,7 +134,8 @@ impl UpstreamSessions {
         self.all.iter().filter(is_busy).map(|session| session.shard).collect()
     }
 
-    /// Assumes that the client has seen newer data of every shard through another router.
+    /// Marks every shard session as possibly lagging, because the client may have seen newer data
+    /// through another router. See `UpstreamSession::may_lag` for the effect on stale reads.
     pub(super) fn assume_lag(&mut self) {
         self.used_groups = GroupSet::ALL;
         for session in &mut self.all {

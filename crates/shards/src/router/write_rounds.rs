@@ -28,16 +28,19 @@ const WAIT_MAX: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A round is complete when at most one in this many clients is missing.
 const MISSING_ONE_IN: usize = 16;
-/// With fewer clients in total or per shard, too few writes would share an entry.
+/// Writes wait for a round only if there are at least this many clients in total, and
+/// `CLIENTS_PER_SHARD_MIN` per shard. With fewer clients, too few writes would share a log entry.
 const CLIENTS_MIN: usize = 8;
 const CLIENTS_PER_SHARD_MIN: usize = 2;
-/// Larger rounds would save little, and would leave the shards idle while the router works.
+/// A round stops waiting at this many writes per shard. Larger rounds would save little, and would
+/// leave the shards idle while the router works.
 const WRITES_PER_SHARD_MAX: usize = 64;
 
 /// The number of rounds that have timed out. Clients that joined in an earlier epoch do not count.
 pub(super) type Epoch = u64;
 
-/// The requests and clients of a round, or one router's additions to them.
+/// The numbers of requests and clients in a round, or the amounts that one router has yet to add to
+/// the round.
 #[derive(Default)]
 struct RoundCounts {
     requests: usize,
@@ -86,7 +89,8 @@ impl GroupCommitState {
         let limit = self.return_deadline.unwrap_or(now + WAIT_MAX);
         match self.deadline {
             None => (self.suspended_until..limit).contains(&now).then_some(limit),
-            // Timers are expensive, so a round keeps its timer even if the limit moves closer.
+            // Timers are expensive, so a round keeps its timer even if `limit` becomes earlier than
+            // the timer's deadline.
             Some(deadline) if now < deadline.min(limit) => Some(deadline),
             Some(_) => {
                 self.epoch += 1;
@@ -125,7 +129,8 @@ impl GroupCommitState {
 pub(super) struct GroupCommit {
     shared: Arc<Mutex<GroupCommitState>>,
     local: PendingCounts,
-    /// The router at which a round begins to wait is responsible for the round's deadline.
+    /// The open round's deadline and its timer. Only the router that made the round begin to wait
+    /// has this timer.
     timer: Option<(Mono, Sleep)>,
 }
 
@@ -305,7 +310,8 @@ mod tests {
         rounds.report_responses(&ManualClock);
     }
 
-    /// Returns the state in which the first round is about to be answered.
+    /// Returns a `GroupCommit` whose first round, with one write from each of `clients` clients,
+    /// has been sent and is about to be answered.
     fn with_in_flight(clients: usize) -> GroupCommit {
         let mut rounds = GroupCommit::default();
         assert!(!write(&mut rounds, clients, 1));

@@ -33,7 +33,8 @@ impl Expiry {
 
     fn at(unix_ms: u64) -> Self {
         let deadline = SimTime::from_ms(unix_ms.saturating_sub(EPOCH_MS));
-        // A timestamp may lag behind the true time, which cancels out only for a relative TTL.
+        // The cluster's timestamp may lag behind the true time. The lag cancels out for a relative
+        // TTL, but not for an absolute deadline.
         Self { earliest: deadline, latest: Some(deadline + ROUNDING) }
     }
 }

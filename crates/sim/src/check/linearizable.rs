@@ -313,7 +313,8 @@ fn duplicates(operations: &[&Operation]) -> Vec<Option<usize>> {
     duplicates
 }
 
-/// For each operation, the ones of the same connection that must take effect before it.
+/// Returns, for each operation, the operations of the same connection that must take effect before
+/// it.
 fn earlier(operations: &[&Operation]) -> Vec<Vec<usize>> {
     // The last write of a connection, and the reads after it.
     let mut last: BTreeMap<(u32, u64), (Option<usize>, Vec<usize>)> = BTreeMap::new();

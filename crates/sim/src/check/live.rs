@@ -34,8 +34,9 @@ pub const IN_DOUBT_AND_LOST: [&str; 2] = ["may have lost the end of its log", "n
 
 /// The beginning of the error of a node whose state differs from another member's.
 pub const DISPUTED: &str = "CLUSTERDOWN nothing was changed: this node's state differs";
-/// The log message of a leader in such a dispute. The member that needs the snapshot then cannot
-/// decide the dispute, and an operator must (`guarantees.md`, *Diverged replicas*).
+/// The log message of a leader whose state differs from another member's. The member that needs the
+/// leader's snapshot then cannot determine which state is correct, and an operator must decide
+/// (`guarantees.md`, *Diverged replicas*).
 pub const SNAPSHOT_REFUSED: &str = "the leader refuses to send a snapshot";
 
 /// How long the cluster needed for each step of its recovery, from the first request on.

@@ -113,7 +113,7 @@ fn refused_tokens(uses: &ContainerOps<'_>) -> Vec<Violation> {
 }
 
 fn duplicates(shape: ContainerKind, uses: &ContainerOps<'_>) -> Vec<Violation> {
-    // Each group of replies may contain a token only once.
+    // A token may appear only once within each of the following groups of replies.
     let groups: Vec<Vec<&RequestRecord>> = match shape {
         ContainerKind::Channel => uses.subscriptions.iter().map(|it| vec![*it]).collect(),
         ContainerKind::Stream => vec![uses.deliveries().collect(), Vec::from_iter(uses.last)],

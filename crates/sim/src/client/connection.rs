@@ -337,9 +337,11 @@ fn unchanged(mut replies: Vec<Reply>, before: Option<Reply>) -> Vec<Reply> {
 fn provoke_move(env: &Env, into: &mut Vec<u8>) -> usize {
     let (words, count): (&[&str], usize) = match env.rng.below(8) {
         0 => (&["CLIENT", "ID"], 1),
-        // Just below the first threshold, so that a recorded command can trigger the move.
+        // The node moves a new connection to a front thread after 64 data commands. Stay just below
+        // that threshold, so that a command in the history can trigger the move.
         1 => (&["PING"], 62),
-        // A long stay on a front thread keeps the threshold from growing.
+        // Keep the connection on a front thread for long, so that the node does not raise the
+        // number of commands that the next move requires.
         2 | 3 => (&["PING"], 1200),
         _ => return 0,
     };
@@ -369,7 +371,7 @@ fn encode_operation(commands: &[Command], into: &mut Vec<u8>) {
             Command::SetPxAt(key, value, ms) => {
                 encode_request(&["SET", key, value, "PXAT", &ms.to_string()], into);
             }
-            // These are HTTP requests.
+            // Only HTTP clients send these commands.
             Command::Read(_) | Command::Put { .. } | Command::Remove(..) => {}
         }
     }

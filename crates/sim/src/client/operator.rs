@@ -312,7 +312,8 @@ async fn reshape(
         LayoutChange::Namespace => format!("NAMESPACE 1 0/{}", quotas::PREFIX),
         LayoutChange::Quota => format!("QUOTA {} 0/{}", quotas::BYTES, quotas::PREFIX),
     };
-    // A namespace is requested while the nodes are still joining.
+    // Allow more attempts for a namespace, because it is requested at the start of a run, while the
+    // nodes are still joining.
     let is_initial = order == LayoutChange::Namespace;
     for _ in 0..if is_initial { INITIAL_ATTEMPTS_MAX } else { RESHAPINGS_MAX } {
         match ask_anyone(env, operator_queue, &Vec::from_iter(words.split(' '))).await {

@@ -18,8 +18,9 @@ use crate::check::Violation;
 use crate::observe::RunObserver;
 use crate::resp::Frame;
 
-/// The client stops after one in this many failed changes. A later change would be copied to the
-/// shards together with the failed one, and would hide a failure to copy it otherwise.
+/// After a change with an unknown outcome, the client stops with a probability of one in this
+/// number. A later change would copy the uncertain change to the shards too, which would hide a bug
+/// in which the cluster does not copy it automatically.
 const LAST_ONE_IN: u64 = 4;
 
 struct Client {

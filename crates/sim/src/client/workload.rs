@@ -175,7 +175,8 @@ impl Session {
     }
 
     /// Picks a key of the current round. In a sharded cluster, the key has a hash tag unless its
-    /// database needs none, so that the key with a suffix can be in the same transaction.
+    /// database needs none, so that a second key, formed by appending a suffix, can be in the same
+    /// transaction.
     fn key(&self, kind: &str, count: u64) -> Key {
         let key = format!("{kind}{}.{}", self.round(), self.env.rng.below(count));
         match self.clients.has_shards().then(|| self.env.rng.below(ELSEWHERE_ONE_IN * 2)) {

@@ -82,7 +82,7 @@ impl StateFiles {
         self.dir.join(format!("whole-{}", self.number))
     }
 
-    /// Reads a complete state and its note.
+    /// Reads a complete state, and the metadata (`note`) that is stored in its completion marker.
     pub(super) fn read(&mut self) -> Result<MemoryEngine, EngineError> {
         let mark = Bytes::from(read_file(&*self.disk, &self.mark())?);
         let note = mark.get(SUM..).ok_or_else(|| damage("the mark of a state"))?;

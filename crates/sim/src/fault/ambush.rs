@@ -52,7 +52,8 @@ pub enum TriggerAction {
     /// The host's process is paused.
     Pause,
     /// The node is asked to transfer leadership, and its links become this many times slower, so
-    /// that the same responses are still outstanding when it hands over.
+    /// that the responses that it awaits at the trigger are still outstanding when it hands over
+    /// leadership.
     Transfer(u32),
 }
 

@@ -28,7 +28,8 @@ impl MemoryFaults {
 
     /// Charges replies to the pool of `host` until it is over its limit.
     pub(super) fn fill_buffers(&self, host: HostId) {
-        /// Small enough that the pool covers these charges until hardly anything is free.
+        /// The size of each charge. It is small enough that the pool covers the charges until
+        /// almost no memory is free.
         const BYTES: usize = 100_000;
         let Some(pool) = self.pools.borrow().get(&host).cloned() else { return };
         let charge = |_| pool.internal_account(Bytes::new()).charge(BYTES);

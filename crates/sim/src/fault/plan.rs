@@ -244,8 +244,8 @@ impl PlanBuilder<'_> {
     /// nodes after a while, so they are suspended too for most of a long pause, which saves CPU
     /// time.
     fn pause(&mut self, at: SimTime, lasting: Duration, host: HostId, what: Pause) {
-        // Clients stop retrying idempotent writes after a long pause, so avoid long pauses in a
-        // long run to a target size.
+        // Clients stop retrying idempotent writes after a long pause, so avoid long pauses in the
+        // long runs in which the cluster grows to a target size.
         if !self.random.one_in(LONG_PAUSE_ONE_IN)
             || matches!(self.host_set.growth, GrowthMode::To(_))
         {
@@ -381,7 +381,7 @@ impl PlanBuilder<'_> {
                 self.add(over, FaultAction::RateBack(host, -1_000_000));
             }
             FaultKind::ClockJump | FaultKind::ClockJumpAll => {
-                // Up to seconds, or up to days.
+                // The clock jumps by up to five seconds, or by up to about two days.
                 let most = if self.random.one_in(2) { 5_000 } else { 200_000_000 };
                 let ms = signed(self.random.below(most));
                 let is_alone = kind == FaultKind::ClockJump;
@@ -415,8 +415,8 @@ impl PlanBuilder<'_> {
                     self.host_set.all_nodes()
                 };
                 for host in hosts {
-                    // Preallocated space lasts for a while, so usually leave almost no other free
-                    // space.
+                    // A node can keep writing to its preallocated space for a while, so usually
+                    // leave almost no other free space.
                     let most = if self.random.one_in(4) { 100_000 } else { 2_000 };
                     let bytes = self.random.below(most);
                     self.add(at, FaultAction::FillDisk(host, bytes));
@@ -505,7 +505,7 @@ impl PlanBuilder<'_> {
         };
         let most = match kind {
             FaultKind::CutAtHandOver => 1,
-            // The request was sent, but has not arrived.
+            // Strike when the leader's heartbeat has been sent, but has not arrived yet.
             FaultKind::LateAnswers => 50,
             // About as long as it takes to record the compaction in the log and to remove files.
             FaultKind::PowerAtCut => 1_000,
@@ -539,7 +539,8 @@ impl PlanBuilder<'_> {
         // Most faults last about as long as an election, so that clients still await their replies.
         let brief = self.random.duration(ELECTION.0..ELECTION.1);
         let lasting = if self.random.one_in(4) { lasting } else { brief };
-        // A draft ends after one round trip, but a trial can last until more writes have arrived.
+        // Delay the fault by a varying time. A leader holds back an unproposed entry for only one
+        // round trip, but a speculative execution can last until more writes have arrived.
         let most = self.random.pick(&[1, 1, 100, 20_000]).copied().unwrap_or(1);
         let after = Duration::from_micros(self.random.below(most));
         let (skips, until) = (self.random.below(2), at + CHANGE);
@@ -563,7 +564,7 @@ impl PlanBuilder<'_> {
             6 => TriggerAction::Transfer(1),
             _ => TriggerAction::PowerOff,
         };
-        // A transfer takes a few round trips.
+        // Strike during the snapshot transfer, which takes a few round trips.
         let most = self.random.pick(&[2_000, 10_000, 50_000]).copied().unwrap_or(1);
         let after = Duration::from_micros(self.random.below(most));
         let (lasting, until) = (self.random.duration(ELECTION.0..ELECTION.1), over + CHANGE);
@@ -613,7 +614,7 @@ const HAND_OVER: Duration = Duration::from_secs(3);
 /// How long an armed fault waits for a membership change, a compaction, a snapshot or a leader
 /// state.
 const CHANGE: Duration = Duration::from_secs(8);
-/// From the shortest election timeout to well after the election.
+/// A range of durations, from the shortest election timeout to well after an election has ended.
 const ELECTION: (Duration, Duration) = (Duration::from_millis(300), Duration::from_millis(1_500));
 /// How long an armed fault waits for a heartbeat round. It is too short for the next leader to
 /// trigger the fault.

@@ -254,7 +254,7 @@ impl Profile {
     /// Faults for a long run with many nodes. They end when the cluster reaches its target size.
     pub fn long_growth() -> Self {
         let mut profile = Self::first();
-        // These would stop most of the cluster for most of the time.
+        // Remove the fault kinds that would stop most of the cluster for most of the time.
         profile.kinds.retain(|it| ![FaultKind::PowerOffAll, FaultKind::CutAtRandom].contains(it));
         profile.kinds.extend([FaultKind::FailSync, FaultKind::Split, FaultKind::CutGroup]);
         profile.kinds.extend([[FaultKind::AtSplit; 4], [FaultKind::AtMove; 4]].concat());
@@ -298,7 +298,7 @@ impl Profile {
     }
 
     /// Adds the faults that need the large commands and long jobs of `families`, unless the profile
-    /// has no faults. No seed excludes the faults at a leader state.
+    /// has no faults. No seed excludes `FaultKind::AtLeaderState`.
     #[must_use]
     pub fn with_swarm(mut self, families: &EnabledFamilies) -> Self {
         let weight = self.kinds.len().div_ceil(10);

@@ -83,8 +83,8 @@ impl Net for StubServices {
 }
 
 impl Tasks for StubServices {
-    /// The only task of the front-end cancels a closed connection's pop, which the fake member does
-    /// without delay.
+    /// Runs `task` to completion immediately. The front-end spawns a task only to cancel a closed
+    /// connection's blocking pop, which the fake node does without delay.
     fn spawn(&self, mut task: Task) {
         assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready());
     }

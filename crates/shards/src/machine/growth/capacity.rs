@@ -29,7 +29,8 @@ pub(super) struct CapacityModel {
     has_placement: bool,
 }
 
-/// Returns true if the cluster has both a cache list and a policy that evicts.
+/// Returns true if the operator has listed evictable key prefixes (`quorate cache add`), and the
+/// eviction policy evicts keys.
 pub(super) fn evicts_listed_keys(overview: &ClusterOverview) -> bool {
     overview.root.eviction.policy.evicts() && overview.root.can_evict_caches.is_some()
 }

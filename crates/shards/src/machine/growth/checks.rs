@@ -68,7 +68,7 @@ impl Validator<'_> {
         }
         let mut eviction = self.shortfall(CapacityModel::without_eviction(&overview), next).await;
         if eviction.is_some() && evicts_listed_keys(&overview) {
-            // The operator has declared the listed keys disposable, but all other keys must fit.
+            // The keys listed with `quorate cache add` may be evicted, but all other keys must fit.
             let kept = self.kept_bytes(&overview).await?;
             if let Some(why) =
                 self.shortfall(CapacityModel::with_sizes(&overview, &kept), next).await
@@ -118,7 +118,9 @@ impl Validator<'_> {
             return Ok(None);
         };
         if !evicts_listed_keys(overview) {
-            // The split waits for space, unless the policy would evict any keys to make room.
+            // Without an evicting policy, accept the split, which then waits for space. With such a
+            // policy, refuse the split, because arbitrary keys would be evicted to make room for
+            // it.
             let advice = "Or list the keys that may be evicted, with `quorate cache add`";
             return Ok(overview.root.eviction.policy.evicts().then(|| format!("{why}. {advice}")));
         }

@@ -54,7 +54,8 @@ pub(super) fn final_namespaces(layout: &Layout) -> Namespaces {
 
 /// Returns true unless the operation in progress concerns a namespace with prefixes.
 pub(super) fn is_for_default(layout: &Layout) -> bool {
-    // A cancellation clears `wanted_prefixes`, but its split can still complete.
+    // Also examine the planned split: a cancellation clears `wanted_prefixes`, but the split in
+    // progress can still complete.
     let divides_default = |plan: &Split| match layout.map.owner(plan.parent) {
         Some(parent) => plan.prefixes.is_empty() && parent.namespace == NamespaceId::DEFAULT,
         None => plan.is_slots_only(),
@@ -109,7 +110,8 @@ pub(super) fn set(layout: &Layout, prefixes: &[Prefix], shards: u16) -> Result<L
     if usize::from(total) > SHARDS_MAX {
         return Err(format!("{}, but this operation would result in {total}", out_of_range()));
     }
-    // An unsharded cluster needs two splits, and only the second split examines the prefixes.
+    // An unsharded cluster needs two splits to create the namespace. Plan the second split too,
+    // because only that plan validates the prefixes.
     if let Some(next) = plan_creation(map, prefixes)?.and_then(|plan| map.after(&plan)) {
         plan_creation(&next, prefixes)?;
     }
@@ -145,7 +147,8 @@ mod tests {
         [Prefix::new(0, text).unwrap()]
     }
 
-    /// Executes a request, and repeats the request before and during each split.
+    /// Simulates a request for `shards` shards until all splits are done, and returns the final
+    /// layout. Asserts that repeating the request before and during each split changes nothing.
     fn grown(layout: &Layout, prefixes: &[Prefix], shards: u16) -> Layout {
         let mut layout = set(layout, prefixes, shards).unwrap();
         loop {

@@ -48,7 +48,8 @@ pub(super) struct MemberEndpoint {
     /// sent.
     invalidations: Vec<UnreadBytesGuard>,
     flushes: Arc<AuditBuffer>,
-    /// The checks of blocked clients that the router has not answered yet, oldest first.
+    /// The pending questions to the router whether a blocked client is still connected, oldest
+    /// first. Each sender passes on the router's answer.
     probes: VecDeque<oneshot::Sender<bool>>,
     /// The next message to the router. Its events are added just before it is sent.
     next_message: MemberMessage,

@@ -52,7 +52,8 @@ pub(super) struct RouterEndpoint {
     tracking: BTreeSet<(usize, u64)>,
     /// The client of each open session that has sent a blocking pop.
     recipients: BTreeMap<(usize, u64), Arc<dyn Recipient>>,
-    /// The unsent answers to the member's questions whether these clients are connected.
+    /// The unsent answers to the member's questions whether a blocked client is still connected, in
+    /// the order of the questions.
     presence: Vec<bool>,
     /// The size of each sent batch that the remote member has not acknowledged yet, oldest first.
     unacknowledged: VecDeque<usize>,

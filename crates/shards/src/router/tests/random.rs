@@ -24,7 +24,7 @@ struct Scenario {
     /// as `FLUSHALL`.
     is_alone: bool,
     breaks: bool,
-    /// Splits also create namespaces, whose prefixes end with the hash tag at the latest.
+    /// Splits also create namespaces. Their key prefixes never extend beyond the hash tag.
     has_namespaces: bool,
 }
 

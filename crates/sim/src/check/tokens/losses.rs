@@ -76,7 +76,8 @@ pub(super) fn check(
     for (pop, effect) in &interrupted {
         excuses += match *effect {
             ContainerOp::Take(count) => count,
-            // A pop is not undone once its connection has executed a later write.
+            // The node does not put popped elements back once the pop's connection has executed a
+            // later write.
             ContainerOp::BlockingTake(count) if pop.precedes_write => count,
             ContainerOp::BlockingTake(count) if incidents.has_interrupted(pop) => count,
             _ => 0,

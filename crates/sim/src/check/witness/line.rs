@@ -152,7 +152,8 @@ impl<'a> KeyHistory<'a> {
         violations
     }
 
-    /// A removed revision must not be removed again, replaced or seen.
+    /// Checks that no revision which a conditional delete has removed is deleted again, replaced or
+    /// read afterwards.
     fn check_removed(&self) -> Vec<Violation> {
         let mut violations = Vec::new();
         let mut removed: BTreeMap<u64, &Operation> = BTreeMap::new();
@@ -187,7 +188,7 @@ impl<'a> KeyHistory<'a> {
     }
 }
 
-/// No two writes have the same revision, whatever their keys.
+/// Reports writes that have the same revision. Revisions must be unique across all keys.
 pub(super) fn shared_revisions(lines: &BTreeMap<&Key, KeyHistory<'_>>) -> Option<Violation> {
     let mut seen = BTreeSet::new();
     let all = lines.iter().flat_map(|(key, line)| line.values.keys().map(move |it| (key, it)));

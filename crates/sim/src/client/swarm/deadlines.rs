@@ -10,7 +10,8 @@ use crate::world::EPOCH_MS;
 
 /// A deadline that no clock reaches, and by which every clock offset has converged.
 const DISTANT_MS: u64 = EPOCH_MS + 30 * 365 * 24 * 60 * 60 * 1000;
-/// The leader corrects a difference of up to one second gradually, instead of replicating a step.
+/// How far the cluster's time may differ from the true time. The leader corrects a difference of up
+/// to one second gradually, instead of replicating a clock step.
 const TOLERANCE_MS: u64 = 1_100;
 /// How long the cluster's time may remain wrong during the final reads.
 const CORRECTION_MS: u64 = 5_000;

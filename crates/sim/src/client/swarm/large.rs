@@ -7,7 +7,7 @@ use crate::ledger::{ContainerKind, ContainerOp, Request};
 const VALUE_BYTES_MAX: u64 = 300_000;
 /// Enough arguments that the entry is applied on a worker thread instead of the event loop.
 const LONG_ARGUMENTS: usize = 8_300;
-/// So many elements that the read waits in the queue for very large reads.
+/// A sample count that is so large that the read waits in the node's queue for very large reads.
 const LONG_SAMPLE: &str = "-33000";
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {

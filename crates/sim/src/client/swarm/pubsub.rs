@@ -7,8 +7,9 @@ use crate::ledger::{Container, ContainerKind, ContainerOp, Request};
 
 const APPEND_AND_PUBLISH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
     redis.call('PUBLISH', ARGV[2], ARGV[3]) return length";
-/// Writes that are too few to mark their entry as long, but exceed the event loop's work budget.
-/// Each replica rolls the entry back, and applies it again on a worker thread.
+/// A script whose writes exceed the event loop's work budget, but are too few for the leader to
+/// mark the log entry as long-running. Each replica therefore rolls the entry back, and applies it
+/// again on a worker thread.
 const EXCEED_BUDGET: &str = "local all = {} for n = 1, 5000 do all[n] = 'v' end \
     local key = KEYS[1] .. '.work' redis.call('RPUSH', key, unpack(all)) \
     redis.call('LPOP', key, 4900) redis.call('DEL', key)";
@@ -16,7 +17,8 @@ const EXCEED_BUDGET: &str = "local all = {} for n = 1, 5000 do all[n] = 'v' end 
 fn publish_from_script(session: &Session, channel: &Container) -> Request {
     let (log, stored, sent) = (session.log(&session.tag()), session.token(), session.token());
     let args = [&*log.name, &stored.to_string(), &channel.name, &sent.to_string()];
-    // That work is slow to simulate, so all clients together request it only twice in each round.
+    // `EXCEED_BUDGET` is slow to simulate, so all clients together run it at most twice in each
+    // round.
     let is_long = session.one_in(4) && session.claim(&format!("long publish {}", session.below(2)));
     let script = format!("{} {APPEND_AND_PUBLISH}", if is_long { EXCEED_BUDGET } else { "" });
     Request::new(&[&["EVAL", script.trim_start(), "1"], &args[..]].concat())

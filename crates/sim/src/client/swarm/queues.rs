@@ -1,5 +1,6 @@
 //! Pushes jobs to lists and sorted sets, and pops them with blocking commands. A push for a client
-//! that is blocked on another node makes the leader hold a draft.
+//! that is blocked on another node makes the leader hold back its log entry (a draft) until that
+//! client is confirmed to be connected.
 
 use super::Session;
 use crate::ledger::{Container, ContainerKind, ContainerOp, Request};

@@ -23,7 +23,8 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     let (log, token) = (session.log(&tag), session.token());
     let (key, bytes) = (format!("{tag}{}", session.below(8)), session.below(BYTES / 2));
     let request = if session.one_in(2) {
-        // The log contains a script's whole value, which is slow to simulate.
+        // Use a smaller value, because the Raft log contains the whole value that a script writes,
+        // which is slow to simulate.
         let (token_text, bytes) = (token.to_string(), (bytes / 16).to_string());
         Request::new(&["EVAL", SCRIPT, "2", &log.name, &key, &token_text, &bytes, TTL_MS])
             .with(&log, ContainerOp::Put(token))

@@ -1,5 +1,6 @@
-//! Sends Lua scripts, which the leader executes in a trial. A long script keeps the trial open on
-//! a worker thread, so that other writes and faults meet the trial.
+//! Sends Lua scripts, which the leader executes speculatively before it replicates their effects. A
+//! long script continues on a worker thread, so that other writes and faults occur during that
+//! speculative execution.
 
 use super::{Session, queues};
 use crate::ledger::{ContainerOp, Request, RequestOutcome};
@@ -15,7 +16,7 @@ const APPEND_AND_PUSH: &str = "redis.call('RPUSH', KEYS[2], ARGV[3]) \
     return redis.call('RPUSH', KEYS[1], ARGV[2])";
 const POP: &str = "return redis.call('LPOP', KEYS[1])";
 const COUNT: &str = "return redis.call('LLEN', KEYS[1])";
-/// Makes the calls that the node answers without the keyspace.
+/// A script that makes the calls which the node answers without accessing the keyspace.
 const ASK_NODE: &str = "redis.call('PING') redis.call('TIME') redis.call('SELECT', 0) \
     redis.call('INFO') redis.call('PUBSUB', 'NUMPAT') redis.log(redis.LOG_DEBUG, 'asked') \
     assert(redis.acl_check_cmd('LLEN', KEYS[1]))";

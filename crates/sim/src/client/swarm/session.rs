@@ -242,7 +242,8 @@ impl Session {
     }
 
     /// Subscribes to `channel`, and records the messages that arrive within `duration`, or until
-    /// the end of the run. The recorded number is 1 if the connection was open at that end.
+    /// the end of the run. The outcome's `number` is 1 if the connection was still open at the end
+    /// of the run, and 0 otherwise.
     pub(super) async fn listen(
         mut self,
         channel: &Container,

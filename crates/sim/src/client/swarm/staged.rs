@@ -4,7 +4,8 @@
 use super::Session;
 use crate::ledger::{Container, ContainerKind, ContainerOp, Request};
 
-/// The size of the source. A union that names the source four times is large enough to be staged.
+/// The number of members in the source set. A union that names this set four times is large enough
+/// for the node to write the result in several steps.
 const MEMBERS: &str = "2100";
 const FILL: &str = "if redis.call('EXISTS', KEYS[1]) == 1 then return end \
     local members = {} for n = 1, ARGV[1] + 0 do members[n] = n end \
@@ -22,7 +23,8 @@ pub(super) fn read(set: &Container) -> Request {
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     let tag = session.tag();
     let source = &*format!("{tag}source");
-    // Staging is slow to simulate, so the other clients of a round only change the source.
+    // A union that is written in steps is slow to simulate, so only one client per round requests
+    // it. The other clients only change the source set.
     if !session.claim("staged") {
         let change = Request::new(&[session.pick(&["SADD", "SREM"]), source, "extra"]);
         let exists = session.ask(Request::new(&["EXISTS", source])).await;

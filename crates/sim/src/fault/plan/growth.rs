@@ -70,7 +70,8 @@ impl PlanBuilder<'_> {
         };
         let is_once = TriggerPoint::LOGGED.iter().any(|(logged, _)| *logged == moment);
         let skips = if is_once || self.random.one_in(2) { 0 } else { self.random.below(3) };
-        // At once, within an fsync, or within a few round trips.
+        // The fault strikes immediately after the step, within an fsync, or within a few round
+        // trips.
         let most = self.random.pick(&[1, 1, 1_000, 20_000]).copied().unwrap_or(1);
         let after = Duration::from_micros(self.random.below(most));
         let (lasting, until) = (over - at, at + CHANGE);
@@ -81,8 +82,8 @@ impl PlanBuilder<'_> {
         match self.host_set.growth {
             GrowthMode::Drawn if is_split => self.split(at, FaultKind::Grow),
             GrowthMode::Drawn => self.balance(at),
-            // The run requests its own splits. Raise the count so that later faults can target new
-            // shards.
+            // In this mode the run requests the splits itself, so plan none. Only raise the
+            // expected shard count, so that later faults can target new shards.
             GrowthMode::To(waves) => {
                 self.shards = waves.last().map_or(0, |it| it.1).min(self.shards + 1);
             }
