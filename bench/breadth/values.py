@@ -7,7 +7,7 @@ import random
 from collections.abc import Callable, Iterable, Iterator
 
 pick = random.randrange
-# Returns a number that is greater than all earlier results, and than the IDs and scores of prepared streams and queues.
+# Returns increasing numbers, above the IDs of the prepared stream `history` and the scores of the queue `due`.
 serial = itertools.count(100_000).__next__
 
 

@@ -1,4 +1,4 @@
-"""Creates the values on which the tables of commands run. Each function accepts a key, a size, and the index of the first element."""
+"""Creates the values on which the tables of commands run. Each fill function accepts a key, a size, and the index of the first element."""
 
 import json
 from collections.abc import Iterator

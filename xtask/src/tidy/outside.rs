@@ -40,7 +40,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Returns true if `line` contains `path` as an absolute path, and not as part of a longer path.
+/// Returns true if `line` contains an absolute path that starts with `path`.
 fn has_absolute(line: &str, path: &str) -> bool {
     line.match_indices(path).any(|(start, _)| {
         let before = line.get(..start).and_then(|it| it.chars().next_back());

@@ -77,7 +77,8 @@ fn tallies_of(store: &Store, set: &KeySet) -> Result<Vec<KeyCount>, EngineError>
     Ok(sum(split.as_deref()).expect("this set was counted"))
 }
 
-/// Divides the counts of all databases into own and foreign keys, and stops their removal.
+/// Divides each database's key counts into the keys that this group keeps and the foreign keys.
+/// Cancels any removal of foreign keys that is in progress.
 pub(crate) fn keep_only(
     store: &mut Store,
     keys: &KeySet,

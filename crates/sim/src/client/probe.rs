@@ -30,7 +30,7 @@ pub struct ProbeTargets {
 }
 
 impl ProbeTargets {
-    /// A final list with these nodes.
+    /// Creates a list of the nodes at `addrs` for the probe, and marks the list as complete.
     pub fn settled(addrs: Vec<String>) -> Self {
         let probe_targets = Self::default();
         probe_targets.list(addrs.into_iter().map(|addr| (addr.clone(), addr)).collect());

@@ -1,5 +1,5 @@
-//! Injects a power failure at every disk operation of a run, and then recursively at every
-//! operation of the recovery.
+//! Injects a power failure at every disk operation of a run, and after some of those failures
+//! at every operation of the recovery.
 
 use super::disk::{CrashMode, FaultyDisk, Random};
 use super::model::{Oracle, open, random_batch, submit, take};

@@ -160,8 +160,8 @@ impl Feed {
         }
     }
 
-    /// Sends the next runs to `to`, as far as its link has space. The first run may start with
-    /// messages that the member already has.
+    /// Sends the next runs (batches of published messages) to the member `to`, while its link has
+    /// space. The first run may start with messages that the member already has.
     fn send(&mut self, replica: &Replica, to: NodeId) {
         let (from, feed, end) = (replica.node(), self.id, self.end());
         let receiver = self.receivers.entry(to).or_default();
