@@ -119,7 +119,7 @@ class Publishing(Commands):
 
 
 @dataclass
-class Waking(Commands):
+class WorkerWakeups(Commands):
     """Commands that each wake one blocked worker."""
 
     blocking: str = "BLPOP jobs 0"

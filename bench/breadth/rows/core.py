@@ -7,7 +7,7 @@ from collections.abc import Callable
 from ..data import (CJSON, MANY_CALLS, PATTERNS, READ, application, cold_data, documents, documents_by_hand, evalsha, hashes, leaderboard, lists,
                     logins, scripts, sets, sketches, sorted_sets, streams, strings)
 from ..files import importing, restart, saving
-from ..loads import Calls, Commands, Publishing, Reconnecting, Requests, Scanning, Waking
+from ..loads import Calls, Commands, Publishing, Reconnecting, Requests, Scanning, WorkerWakeups
 from ..resources import each_side, idle_cpu, mass_expiry, memory_per_connection, memory_per_key
 from ..rounds import cpu_per_operation
 from ..row import FIXED, HEARTBEATS, LOGGED, NEAREST, ON_DISK, OWN_LOGS, ROUND_TRIP, UNCACHED, Row
@@ -58,7 +58,7 @@ ROWS = [
     commands("lpush-ltrim", "50x8", lists, lambda: "LPUSH feed:{0} {1}; LTRIM feed:{0} 0 99".format(pick(2000), text(30))),
     commands("lrem-1000", "16x1", lists, lambda: "LREM long:{0} 1 job:{1}; RPUSH long:{0} job:{1}".format(pick(100), pick(1000))),
     commands("rpush-lpop", "50x8", lists, queue_job),
-    commands("blpop", "16x1", lists, lambda: f"RPUSH jobs {text(300)}", Waking),
+    commands("blpop", "16x1", lists, lambda: f"RPUSH jobs {text(300)}", WorkerWakeups),
     # Sets
     commands("sismember", "50x16", sets, lambda: f"SISMEMBER seen visitor:{pick(400_000)}"),
     commands("srandmember-10", "50x8", sets, lambda: "SRANDMEMBER seen 10"),

@@ -70,7 +70,7 @@ pub use plan::staging::{PlanResult, StagingPlan};
 pub use plan::victims::Victims;
 pub use plan::victims::coldness::COLDNESS_CLASSES;
 pub use quorate_api::glob;
-pub use rdb_file::{RdbError, RdbFile};
+pub use rdb_file::{RdbExportError, RdbFile};
 pub use search::{DropCursor, IndexingLimits, search_timeout};
 pub use store::changes::{Change, DbKey, FlushEvent, KeyChange};
 pub use store::meter::WorkUnits;

@@ -60,14 +60,14 @@ enum ValuePass {
 
 /// Why a file ends early.
 #[derive(Debug)]
-pub enum RdbError {
+pub enum RdbExportError {
     /// The engine has failed.
     State(EngineError),
     /// The target server's format cannot represent a value.
     NoForm(UnsupportedValue),
 }
 
-impl From<EngineError> for RdbError {
+impl From<EngineError> for RdbExportError {
     fn from(error: EngineError) -> Self {
         Self::State(error)
     }
@@ -115,7 +115,7 @@ impl RdbFile {
     ///
     /// # Errors
     /// The file can't be completed. [`RdbFile::break_off`] returns its last bytes.
-    pub fn next_part(&mut self, enough: usize) -> Result<Option<Vec<u8>>, RdbError> {
+    pub fn next_part(&mut self, enough: usize) -> Result<Option<Vec<u8>>, RdbExportError> {
         let mut writer = match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Head(target) => Box::new(self.head(target)?),
             Stage::Keys(writer) => writer,
@@ -139,7 +139,7 @@ impl RdbFile {
         part
     }
 
-    /// Aborts the file after [`RdbError::NoForm`], and returns its remaining bytes, which include
+    /// Aborts the file after [`RdbExportError::NoForm`], and returns its remaining bytes, which include
     /// `reason` as an auxiliary field. No server loads an aborted file.
     pub fn break_off(&mut self, reason: &str) -> Vec<u8> {
         match std::mem::replace(&mut self.stage, Stage::Over) {
@@ -179,7 +179,7 @@ impl RdbFile {
 
     /// Reads the next batch of keys, or handles the next piece of a value. Returns false at the
     /// end.
-    fn step(&mut self, writer: &mut Writer) -> Result<bool, RdbError> {
+    fn step(&mut self, writer: &mut Writer) -> Result<bool, RdbExportError> {
         let Some((name, record)) = self.keys.front() else { return Ok(self.next_batch()?) };
         let next = |cursor: &mut Cursor| cursor.next(&*self.view, record);
         let outline = match &mut self.pass {
@@ -220,7 +220,7 @@ impl RdbFile {
                 let deadline_ms = record.expire_ms().map(|ms| now.offset.to_wall(ms));
                 let kind = TypeOps::of(record.kind()).rdb;
                 let key = KeyMeta { db: self.db.into(), name: name.clone(), deadline_ms, kind };
-                writer.key(&key, outline).map_err(RdbError::NoForm)?;
+                writer.key(&key, outline).map_err(RdbExportError::NoForm)?;
                 ValuePass::Write(Cursor::new(now))
             }
         };

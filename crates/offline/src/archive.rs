@@ -11,7 +11,7 @@ pub use quorate_consensus::log::LogEntry;
 pub use quorate_consensus::planted;
 use quorate_engine::{EngineError, EngineKind};
 use quorate_keyspace::snapshot::{Restore, StreamPart};
-use quorate_keyspace::{Keyspace, RdbError};
+use quorate_keyspace::{Keyspace, RdbExportError};
 use quorate_node::FORMATS;
 pub use quorate_node::backup::EntryReader;
 use quorate_node::backup::{BlockReader, write_backup};
@@ -185,8 +185,8 @@ impl ReplayState {
             match file.next_part(RDB_PART_BYTES) {
                 Ok(Some(part)) => out.write_all(&part)?,
                 Ok(None) => return Ok(self.keyspace().versioned().keys),
-                Err(RdbError::State(error)) => return Err(io::Error::other(error)),
-                Err(RdbError::NoForm(error)) => return Err(io::Error::other(error)),
+                Err(RdbExportError::State(error)) => return Err(io::Error::other(error)),
+                Err(RdbExportError::NoForm(error)) => return Err(io::Error::other(error)),
             }
         }
     }

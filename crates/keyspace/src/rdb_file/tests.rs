@@ -5,7 +5,7 @@ use quorate_api::Reply;
 use quorate_api::backup::ExportOptions;
 use quorate_rdb::{CommandBuilder, Item, Reader, Target, Version};
 
-use super::{RdbError, RdbFile};
+use super::{RdbExportError, RdbFile};
 use crate::testing::TestKeyspace;
 
 fn file(play: &TestKeyspace, target: Target) -> RdbFile {
@@ -107,7 +107,9 @@ fn an_export_omits_expired_data_and_needs_rdb_version_12_only_for_field_ttls() {
     assert_eq!(version(&play), Version::Redis(12));
 
     let mut old = file(&play, Target::Redis7);
-    let Err(RdbError::NoForm(error)) = old.next_part(usize::MAX) else { panic!("it has a form") };
+    let Err(RdbExportError::NoForm(error)) = old.next_part(usize::MAX) else {
+        panic!("it has a form")
+    };
     let broken = old.break_off(&error.to_string());
     let mut reader = Reader::new(broken.as_slice()).unwrap();
     let error = std::iter::repeat_with(|| reader.next_item()).find_map(Result::err).unwrap();

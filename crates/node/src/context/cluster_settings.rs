@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peers_memory_limit_is_outdated_if_its_setting_version_is_older_or_unknown() {
+    fn a_peers_memory_limit_is_outdated_before_its_report_or_with_an_older_version() {
         let mut own = member(5, Some("2mb"));
         let other = NodeId(2);
         for (version, is_outdated) in [(Some(4), true), (None, false), (Some(5), false)] {

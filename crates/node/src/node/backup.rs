@@ -15,7 +15,7 @@ pub use entries::{EntryReader, EntryWriter};
 pub(crate) use export::export;
 pub use file::{BackupError, BlockReader, Header, START_BYTES};
 pub use parts::{
-    CENSUS_FORMAT, FrozenGroupView, OwnedKeys, ShardSummary, TableOfContents, put_census,
+    CENSUS_FORMAT, FrozenGroupView, OwnershipStamp, ShardSummary, TableOfContents, put_census,
     read_census,
 };
 pub use stream::{ConsumerKind, write_backup};

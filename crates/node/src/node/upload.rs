@@ -51,7 +51,7 @@ impl Node {
         self.with(|it| it.health.archive.errands = Some(errands.clone()));
         let (tasks, wakeup) =
             self.with(|it| (it.local.env.tasks.clone(), Rc::clone(&it.health.archive.wakeup)));
-        let mut attempt = Attempt { node: self.clone(), errands, location: None };
+        let mut attempt = ArchiveUpload { node: self.clone(), errands, location: None };
         tasks.spawn(Box::pin(async move {
             loop {
                 wakeup.notified().await;
@@ -63,14 +63,14 @@ impl Node {
     }
 }
 
-struct Attempt {
+struct ArchiveUpload {
     node: Node,
     errands: mpsc::Sender<UploadRequest>,
     /// The hash of the backup location that was configured when this attempt started.
     location: Option<u64>,
 }
 
-impl Attempt {
+impl ArchiveUpload {
     /// Records that the attempt has made progress, and runs `act`. Fails if the configured backup
     /// location has changed since the attempt started.
     fn step<T>(&self, act: impl FnOnce(&mut ArchiveCoordinator, &Replica) -> T) -> Outcome<T> {

@@ -530,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn a_feed_run_frame_round_trips_with_and_without_a_large_message() {
+    fn a_frame_of_pubsub_messages_round_trips_with_and_without_a_large_message() {
         let topic = Topic { kind: TopicKind::Channel, name: Bytes::from_static(b"news") };
         let large = Box::new(Message { topic, payload: Bytes::from_static(b"hello") });
         for (packed, large) in [("p", None), ("p", Some(large.clone())), ("", Some(large))] {

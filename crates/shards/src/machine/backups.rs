@@ -16,7 +16,7 @@ use quorate_api::{Backup, Consistency, Error};
 use quorate_keyspace::snapshot::DatabaseCounts;
 use quorate_node::Node;
 use quorate_node::backup::{
-    CENSUS_FORMAT, ConsumerKind, FrozenGroupView, OwnedKeys, ShardSummary, TableOfContents,
+    CENSUS_FORMAT, ConsumerKind, FrozenGroupView, OwnershipStamp, ShardSummary, TableOfContents,
     put_census, read_census,
 };
 use quorate_node::shards::links::{DecodeError, WireReader as Decoder, put_varint};
@@ -41,7 +41,7 @@ pub(crate) struct PartRequest {
     /// The number of slots that the shard must own. The member rejects the request if the number
     /// differs.
     pub(crate) slots: usize,
-    /// The [version](OwnedKeys::version) that the shard must have.
+    /// The [version](OwnershipStamp::version) that the shard must have.
     pub(crate) version: u32,
     pub(crate) is_remote: bool,
 }
@@ -139,7 +139,7 @@ impl ShardHost {
     /// Returns each shard's first chunk and the stream of its remaining chunks.
     pub(crate) async fn freeze_shards(
         &self,
-        holding: &OwnedKeys,
+        holding: &OwnershipStamp,
         (export, consistency): (Option<ExportOptions>, Consistency),
     ) -> Result<Vec<(Bytes, ChunkReceiver)>, Error> {
         if holding.map.count() == 0 && holding.slots == 0 {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::backup::ExportOptions;
 use quorate_api::{Backup, Consistency, Error};
-use quorate_keyspace::{RdbError, RdbFile};
+use quorate_keyspace::{RdbExportError, RdbFile};
 
-use super::parts::OwnedKeys;
+use super::parts::OwnershipStamp;
 use super::stream::{ChunkSource, StreamError, barrier, stream};
 use crate::node::Node;
 
@@ -54,8 +54,8 @@ impl ChunkSource for ExportStream {
                     self.stage = Stage::Complete;
                     Ok(Some(Bytes::new()))
                 }
-                Err(RdbError::State(error)) => Err(error.into()),
-                Err(RdbError::NoForm(what)) => {
+                Err(RdbExportError::State(error)) => Err(error.into()),
+                Err(RdbExportError::NoForm(what)) => {
                     let reason = format!(
                         "{what}; choose a different target server with `quorate export --for`"
                     );
@@ -88,7 +88,7 @@ impl Node {
         &self,
         export: ExportOptions,
         consistency: Consistency,
-    ) -> Result<(OwnedKeys, Backup), Error> {
+    ) -> Result<(OwnershipStamp, Backup), Error> {
         barrier(self, consistency).await?;
         let (holding, file) = (self.holding()?, begin(self.clone(), export)?);
         Ok((holding, once_commit_is_durable(self, file).await))

@@ -225,7 +225,7 @@ fn read_namespaces(from: &mut Decoder, shards: usize) -> Result<ShardMap, Decode
 
 /// Identifies the keys that a group owned when its state was frozen for a backup or export.
 #[derive(Clone, Debug)]
-pub struct OwnedKeys {
+pub struct OwnershipStamp {
     /// The number of slots that the group owns. A group can only lose slots, so the count
     /// identifies the set.
     pub slots: usize,
@@ -249,20 +249,20 @@ pub struct FrozenGroupView {
     /// The number of versioned (etcd) keys in the group.
     pub versioned_keys: u64,
     /// The hash slots whose Redis keys the frozen state contains.
-    pub holding: OwnedKeys,
+    pub holding: OwnershipStamp,
     /// The bytes of this group's part of the backup file, in chunks. Some chunks are empty.
     pub pieces: mpsc::Receiver<Result<Bytes, Error>>,
 }
 
 impl Node {
-    pub(super) fn holding(&self) -> Result<OwnedKeys, Error> {
+    pub(super) fn holding(&self) -> Result<OwnershipStamp, Error> {
         let replica = &self.driver.borrow().replica;
         if !replica.has_state() {
             return Err(Error::not_applied("this node has not received its copy of the data yet"));
         }
         let map = replica.catalog().shard_map().cloned().unwrap_or_default();
         let version = replica.catalog().ownership().map_or(0, |owner| owner.version);
-        Ok(OwnedKeys { slots: replica.catalog().slots().count(), version, map })
+        Ok(OwnershipStamp { slots: replica.catalog().slots().count(), version, map })
     }
 
     /// Freezes this group's state for a backup, once the state is as recent as `consistency`
