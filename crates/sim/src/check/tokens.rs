@@ -81,7 +81,7 @@ pub fn check(ledger: &RequestLog, incidents: &LossCauses) -> Vec<Violation> {
     let seen: BTreeSet<UniqueToken> = readers.flat_map(RequestRecord::tokens).copied().collect();
     for (container, uses) in &containers {
         found.extend(refused_tokens(uses));
-        found.extend(messages::check(uses, incidents));
+        found.extend(messages::check(container.shape, uses, incidents));
         found.extend(duplicates(container.shape, uses));
         found.extend(losses::check(container, uses, &seen, incidents));
         found.extend(order::check(container.shape, uses, incidents));

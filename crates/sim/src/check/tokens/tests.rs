@@ -175,6 +175,21 @@ fn a_subscriber_receives_no_message_twice_or_out_of_order() {
 }
 
 #[test]
+fn a_blocked_xread_may_start_late_but_skips_no_entry_after_its_first() {
+    let (mut case, [a, b]) = Case::new(ContainerKind::Stream);
+    let c = case.ledger.token();
+    let listen = Request::new(&["XREAD"]).with(&case.container, ContainerOp::Listen);
+    let read = case.ledger.send(SimTime::ZERO, ClientConnection::default(), listen);
+    for token in [a, b, c] {
+        case.ask("c1", ContainerOp::Put(token), done(&[]));
+    }
+    for (returned, expected) in [(&[c][..], &[][..]), (&[b, c], &[]), (&[a, c], &["delivered"])] {
+        case.ledger.answer(SimTime::ZERO, read, done(returned));
+        assert_eq!(case.violated(&[a, b, c]), expected);
+    }
+}
+
+#[test]
 fn a_message_that_a_later_one_of_its_connection_has_overtaken_is_reported() {
     let (mut case, [a, b]) = Case::new(ContainerKind::Channel);
     let listen = Request::new(&["messages"]).with(&case.container, ContainerOp::Listen);
