@@ -279,6 +279,8 @@ test("each scene plays to its end", async (t) => {
       assert.notEqual(text, "Begin again", await scenes.innerText());
       if (text === "Next") await next(/Next/);
       return name.test(text);
+    }).catch(async (cause) => {
+      throw new Error(`the scene stopped at: ${await scenes.innerText()}`, { cause });
     });
   const finish = async () => {
     await readUpTo(/Finish/);
