@@ -139,8 +139,8 @@ impl RdbFile {
         part
     }
 
-    /// Aborts the file after [`RdbExportError::NoForm`], and returns its remaining bytes, which include
-    /// `reason` as an auxiliary field. No server loads an aborted file.
+    /// Aborts the file after [`RdbExportError::NoForm`], and returns its remaining bytes, which
+    /// include `reason` as an auxiliary field. No server loads an aborted file.
     pub fn break_off(&mut self, reason: &str) -> Vec<u8> {
         match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Keys(writer) => writer.break_off(reason),

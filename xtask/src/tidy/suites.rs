@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn test_script_missing_from_the_suite_table_is_reported() {
+    fn a_test_script_missing_from_the_suite_table_is_reported() {
         for path in ["tests/new/run", "bench/new/run", "packaging/new/test", "tests/new/trial.py"] {
             assert_eq!(findings(path, "#!/usr/bin/env bash\n"), 1, "{path}");
         }
