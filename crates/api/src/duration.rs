@@ -23,6 +23,11 @@ const UNITS: [(u64, &[&str]); 6] = [
 const FORMS: &str =
     "it must be a time with the units ms, s, m, h, d or w, as in 30m, 1.5h or 1h30m";
 
+/// Returns `duration` in whole milliseconds, or `u64::MAX` if it is longer.
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Parses a duration with millisecond resolution. A number without a unit is multiplied by `plain`.
 /// If `plain` is `None`, every value except 0 requires a unit.
 ///
@@ -36,7 +41,7 @@ pub fn parse(
     let text = text.trim();
     let plain = plain.or((text == "0").then_some(SECOND));
     let ms = match plain.filter(|_| !text.contains(char::is_alphabetic)) {
-        Some(unit) => scaled(text, u64::try_from(unit.as_millis()).unwrap_or(u64::MAX))?,
+        Some(unit) => scaled(text, millis(unit))?,
         None => sum(text)?,
     };
     Some(Duration::from_millis(ms)).filter(|time| range.contains(time)).ok_or_else(|| {

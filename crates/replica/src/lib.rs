@@ -30,7 +30,7 @@ pub use context::memory_share::scale::ByteShare;
 pub use context::memory_share::{NodeMemoryUsage, NodeUsageCounters};
 pub use context::session::SharedSession;
 pub use context::settings::Settings;
-pub use context::timestamp::PeerClockAgreement;
+pub use context::timestamp::{CLOCK_SKEW_MS_MAX, PeerClockAgreement};
 pub use context::{disk_state, effects, observer, turn};
 pub use encoding::{
     describe, failure, format, frames, members, presentation, shards, split, taken_over,

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::channels::PubSubReply;
+use quorate_api::duration::millis;
 use quorate_api::{Message, Topic};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::put_varint;
@@ -226,10 +227,6 @@ impl Hub {
 
 fn is_member(replica: &Replica) -> bool {
     replica.members().get(replica.node()).is_some()
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Copies a small payload out of the receive buffer.

@@ -2,6 +2,7 @@
 //! and alarms.
 
 pub(crate) mod alarms;
+pub(crate) mod broken_links;
 pub(crate) mod catching_up;
 pub(crate) mod cross_slot_file;
 pub(crate) mod disk;

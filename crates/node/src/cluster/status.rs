@@ -2,6 +2,7 @@
 
 use quorate_api::Status;
 use quorate_api::backup::BackupStatus;
+use quorate_api::duration::millis;
 use quorate_api::status::{self, MemberStatus};
 use quorate_consensus::{Group, NodeId};
 use quorate_replica::Replica;
@@ -13,10 +14,6 @@ use crate::cluster::health::failure_detector::FailureDetector;
 use crate::cluster::membership::Membership;
 use crate::cluster::membership::healing::is_spare;
 use crate::context::local::LocalNode;
-
-fn millis(duration: std::time::Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
 
 /// This node's view of itself and its group.
 pub(crate) fn status(

@@ -11,6 +11,7 @@ use quorate_replica::frames::Frame;
 
 use crate::clients::compaction::Compactor;
 use crate::clients::lease_clock::LeaseClock;
+use crate::cluster::health::broken_links::LinkMonitor;
 use crate::cluster::health::gossip_interval::OutageAnnouncer;
 use crate::cluster::membership::healing::HealthTracker;
 use crate::cluster::membership::stalls::StallDetector;
@@ -23,6 +24,7 @@ pub(crate) struct Leader {
     term: Term,
     stalls: StallDetector,
     pub(crate) healing: HealthTracker,
+    links: LinkMonitor,
     zones: ReportedZones,
     announcer: OutageAnnouncer,
     lease_clock: LeaseClock,
@@ -80,7 +82,14 @@ impl Driver {
         leader.healing.observe(replica, health, &leader.stalls);
         if !must_resign {
             membership.next_change(local, replica, &health.gossip, &mut leader.zones);
-            leader.healing.step(local, replica, &membership.manual_transfer, events);
+            leader.healing.step(
+                local,
+                replica,
+                &health.gossip,
+                &membership.manual_transfer,
+                events,
+            );
+            leader.links.on_tick(replica, &health.gossip);
         }
         leader.announcer.on_tick(local, replica);
         leader.lease_clock.on_tick(replica, local.config.pace.tick);

@@ -269,6 +269,7 @@ impl Node {
         let is_fit = |node, _| {
             health.gossip.successor_that(replica, |it| it == node).is_some()
                 && replica.disk_state_of(node) == DiskState::Healthy
+                && health.gossip.machines.compare_links(replica, node).is_ge()
                 && has_caught_up(replica, node)
                 && !health.isolation.catching_up.has(replica, node)
         };

@@ -162,7 +162,7 @@ impl ReplicaContext {
         }
     }
 
-    /// Returns for how many ticks this node has been cut off from the majority, if it is.
+    /// Returns for how many ticks this node has been cut off from the leader, if it is.
     pub fn cut_off_ticks(&self) -> Option<u32> {
         self.outage.cut_off_ticks(self.settings.pace)
     }

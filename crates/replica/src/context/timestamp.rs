@@ -17,6 +17,7 @@
 
 use std::time::Duration;
 
+use quorate_api::duration::millis;
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::ClockOffset;
@@ -25,8 +26,11 @@ use quorate_keyspace::ClockOffset;
 const SLEW_PERCENT: u64 = 10;
 /// A difference of more milliseconds than this is a step of the wall clock, rather than drift.
 const STEP_MS: u64 = 1_000;
+/// The maximum difference between two wall clocks that still counts as agreement. A node whose
+/// clock disagrees with a majority of the voters can't become leader.
+pub const CLOCK_SKEW_MS_MAX: u64 = 5_000;
 /// How far apart the wall clocks of a majority may be, including the delay of their comparison.
-const SKEW_MS: u64 = 6_000;
+const SKEW_MS: u64 = CLOCK_SKEW_MS_MAX + 1_000;
 /// A wall clock reading older than this is stale.
 const LATELY: Duration = Duration::from_secs(5);
 /// The longest time for which writes wait until the other voters confirm a backward step.
@@ -225,10 +229,6 @@ fn is_undone(highest_ms: u64, wall_ms: u64, converted_ms: u64) -> bool {
     } else {
         converted_ms + SKEW_MS < highest_ms
     }
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The lowest and highest value at `now` of an estimate that was `from_us` at `since`.

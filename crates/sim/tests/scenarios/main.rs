@@ -10,6 +10,7 @@
 
 mod addresses;
 mod bootstrap;
+mod broken_links;
 mod caches;
 mod catching_up;
 mod clocks;

@@ -30,7 +30,9 @@ fn publish(sim: &mut Sim, number: u64, seconds: usize, sent: &mut Vec<String>) {
 }
 
 #[track_caller]
-fn assert_has_all(subscriber: &Client, sent: &[String]) {
+fn assert_has_all(sim: &mut Sim, subscriber: &Client, sent: &[String]) {
+    let has_ended = || subscriber.messages().len() >= sent.len() || subscriber.is_closed.get();
+    sim.until("the last message has arrived", |_| has_ended());
     assert_eq!((&*subscriber.messages(), subscriber.is_closed.get()), (sent, false));
 }
 
@@ -44,7 +46,7 @@ fn a_pause_of_ten_seconds_costs_no_message_and_no_connection() {
         sim.world.pause(sim.host(paused), 10 * SECOND, how);
         publish(&mut sim, leader, 12, &mut sent);
         sim.run_for(20 * SECOND);
-        subscribers.iter().for_each(|subscriber| assert_has_all(subscriber, &sent));
+        subscribers.iter().for_each(|subscriber| assert_has_all(&mut sim, subscriber, &sent));
     }
 }
 
@@ -59,10 +61,10 @@ fn messages_take_a_detour_while_one_link_is_broken() {
             sim.world.wire().cut(sim.host(receiver), sim.host(sender));
         }
         publish(&mut sim, sender, 40, &mut sent);
-        assert_has_all(&subscriber, &sent);
+        assert_has_all(&mut sim, &subscriber, &sent);
         sim.world.wire().heal_all();
         publish(&mut sim, sender, 3, &mut sent);
-        assert_has_all(&subscriber, &sent);
+        assert_has_all(&mut sim, &subscriber, &sent);
     }
 }
 
@@ -84,23 +86,29 @@ fn a_broken_link_to_the_leader_costs_no_message_and_no_connection() {
             publish(&mut sim, sender, 8, &mut sent);
             sim.run_for(3 * SECOND);
         }
-        assert!(sim.status(follower).is_cut_off);
-        subscribers.iter().for_each(|subscriber| assert_has_all(subscriber, &sent));
+        sim.run_for(120 * SECOND);
+        subscribers.iter().for_each(|subscriber| assert_has_all(&mut sim, subscriber, &sent));
+        assert_has_all(&mut sim, &events, &["key".to_owned()]);
         sim.world.wire().heal_all();
         publish(&mut sim, follower, 5, &mut sent);
-        subscribers.iter().for_each(|subscriber| assert_has_all(subscriber, &sent));
-        assert_has_all(&events, &["key".to_owned()]);
+        subscribers.iter().for_each(|subscriber| assert_has_all(&mut sim, subscriber, &sent));
+        assert_has_all(&mut sim, &events, &["key".to_owned()]);
         assert!(!publisher.is_closed.get());
     }
 }
 
 #[test]
 fn a_node_disconnects_its_subscribers_after_a_minute_without_the_leader() {
-    let (mut sim, [leader, follower, _]) = cluster(1);
+    let mut sim = Sim::new(1, 5);
+    let leader = sim.leader().unwrap();
+    let [follower, one, two, three] = [0, 1, 2, 3].map(|step| (leader + step) % 5 + 1);
     let subscriber = Client::of(&mut sim, follower, NEWS);
-    sim.cut_both_ways(leader, follower);
+    // No voter reaches all members, so the leader stays.
+    for (from, to) in [(leader, follower), (one, two), (two, three)] {
+        sim.cut_both_ways(from, to);
+    }
     sim.run_for(59 * SECOND);
-    assert!(!subscriber.is_closed.get());
+    assert!(sim.status(follower).is_cut_off && !subscriber.is_closed.get());
     sim.run_for(5 * SECOND);
     assert!(subscriber.is_closed.get());
 }
@@ -117,7 +125,7 @@ fn a_graceful_restart_of_the_publishing_node_disconnects_no_other_subscriber() {
     sim.start(sender);
     sim.run_for(2 * SECOND);
     publish(&mut sim, sender, 1, &mut sent);
-    assert_has_all(&subscriber, &sent);
+    assert_has_all(&mut sim, &subscriber, &sent);
 }
 
 #[test]
@@ -137,7 +145,7 @@ fn a_subscriber_is_disconnected_if_a_node_dies_with_an_unsent_message() {
         assert_eq!((subscriber.is_closed.get(), sentinel.is_closed.get()), (true, false));
         let (subscriber, mut sent) = (Client::of(&mut sim, receiver, NEWS), Vec::new());
         publish(&mut sim, leader, 20, &mut sent);
-        assert_has_all(&subscriber, &sent);
+        assert_has_all(&mut sim, &subscriber, &sent);
     }
 }
 
@@ -159,7 +167,7 @@ fn a_restarted_node_replays_no_message_from_before_its_start() {
     sim.run_for(Duration::from_millis(200));
     let (subscriber, mut sent) = (Client::of(&mut sim, restarted, NEWS), Vec::new());
     publish(&mut sim, leader, 3, &mut sent);
-    assert_has_all(&subscriber, &sent);
+    assert_has_all(&mut sim, &subscriber, &sent);
 }
 
 /// Makes a follower with subscribers catch up from a snapshot, in which `notify-keyspace-events`

@@ -10,13 +10,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_api::alarm::{AlarmKind, AlarmKinds};
+use quorate_api::duration::millis;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::disk_state::DiskState;
 use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
-use quorate_replica::{NodeMemoryUsage, PeerClockAgreement, Replica};
+use quorate_replica::{CLOCK_SKEW_MS_MAX, NodeMemoryUsage, PeerClockAgreement, Replica};
 
 use super::gossip_interval::GossipInterval;
 use crate::cluster::health::disk::report::DiskReport;
@@ -28,9 +29,6 @@ use crate::context::local::LocalNode;
 const TOLERANCE_DIVISOR: u64 = 16;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum difference between two wall clocks that still counts as agreement. A node whose
-/// clock disagrees with a majority of the voters can't become leader.
-const CLOCK_SKEW_MS_MAX: u64 = 5_000;
 
 /// The health status that a member periodically sends to the other members.
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,8 +57,7 @@ struct LastReport {
 impl LastReport {
     /// Estimates the sender's current wall-clock time by adding the time since the report arrived.
     fn wall_ms_at(&self, now: Mono) -> u64 {
-        let elapsed_ms = u64::try_from(now.since(self.at).as_millis()).unwrap_or(u64::MAX);
-        self.report.wall_ms.saturating_add(elapsed_ms)
+        self.report.wall_ms.saturating_add(millis(now.since(self.at)))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Detects when this node is cut off from the majority, and notifies the protocol front-ends when
-//! the cluster topology may have changed.
+//! Detects when this node is cut off from the leader, and notifies the protocol front-ends when the
+//! cluster topology may have changed.
 
 use std::time::Duration;
 
@@ -47,7 +47,6 @@ impl PartitionDetector {
         self.is_cut_off
     }
 
-    /// True if the node is cut off, and cannot rely on other members to relay pub/sub messages.
     pub(crate) fn is_isolated(&self) -> bool {
         self.is_isolated
     }
@@ -114,7 +113,8 @@ impl PartitionDetector {
         // Don't warn if the node has never had a leader, because its startup delay is reported
         // separately.
         if !std::mem::replace(&mut self.is_cut_off, true) && self.last_leader.is_some() {
-            tracing::warn!("cut off from the majority: Redis clients are sent to other nodes");
+            let from = if reaches_majority(replica) { "leader" } else { "majority" };
+            tracing::warn!("cut off from the {from}: Redis clients are sent to other nodes");
         }
         self.changes.send_replace(());
     }

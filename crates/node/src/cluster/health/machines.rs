@@ -11,8 +11,10 @@
 //! 8 and 9: sent in every cluster format, see `cluster_settings`
 //! 10 | applied index
 //! 11 | always-primary u8 | cluster-direct-routing u8: in the root group, from cluster format 6
+//! 12 | number of members that the sender cannot reach: only if it knows the members
 //! ```
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,6 +37,7 @@ const CAPACITY: u8 = 3;
 const CROSS_SLOT_HISTORY: u8 = 4;
 const APPLIED: u8 = 10;
 const PRESENTATION: u8 = 11;
+const UNREACHABLE: u8 = 12;
 
 /// How long a node's reported memory pressure stays valid. The value outlasts a restart, but
 /// expires so that a node that failed while full does not block writes permanently.
@@ -64,6 +67,8 @@ pub(crate) struct NodeReports {
     capacities: BTreeMap<NodeId, [u64; 3]>,
     /// The applied index of each member. Only members of an unsharded cluster report it.
     applied: BTreeMap<NodeId, u64>,
+    /// How many members each member cannot reach. Release 0.6.0 does not report this number.
+    unreachable: BTreeMap<NodeId, u64>,
     /// How each member presents the cluster's topology to Redis clients.
     pub(crate) presentations: BTreeMap<NodeId, TopologySettings>,
     /// The free space on this member's data volume. `None` until the first measurement.
@@ -78,6 +83,12 @@ pub(crate) struct NodeReports {
 
 pub(super) fn can_run_shards(local: &LocalNode) -> bool {
     local.config.sharding != NodeShardingRole::Unsupported
+}
+
+/// The number of members that this member cannot reach.
+fn count_unreachable(replica: &Replica) -> u64 {
+    let others = replica.members().iter().filter(|(node, _)| *node != replica.node());
+    others.filter(|(node, _)| !replica.is_reachable(*node)).count() as u64
 }
 
 impl NodeReports {
@@ -128,7 +139,18 @@ impl NodeReports {
             let own = crate::context::presentation::of_node(&local.config, replica);
             out.extend([PRESENTATION, own.is_always_primary.into(), own.has_direct_routing.into()]);
         }
+        if replica.has_state() {
+            out.push(UNREACHABLE);
+            put_varint(&mut out, count_unreachable(replica));
+        }
         out.into()
+    }
+
+    /// Returns `Greater` if `node` reaches more members than this member does, and `Less` if `node`
+    /// reaches fewer. The result is `Equal` if `node` has not reported its links.
+    pub(crate) fn compare_links(&self, replica: &Replica, node: NodeId) -> Ordering {
+        let theirs = self.unreachable.get(&node);
+        theirs.map_or(Ordering::Equal, |theirs| count_unreachable(replica).cmp(theirs))
     }
 
     /// True if this node's memory pressure differs enough from the value last sent to the current
@@ -150,6 +172,7 @@ impl NodeReports {
         let reader = &mut WireReader::new(bytes);
         let mut history = CrossSlotHistory::default();
         self.settings.set_limit_version(from, None);
+        self.unreachable.remove(&from);
         while reader.left() > 0 {
             match reader.u8()? {
                 LOAD => {
@@ -186,6 +209,9 @@ impl NodeReports {
                     presentation.is_always_primary = reader.bool()?;
                     presentation.has_direct_routing = reader.bool()?;
                 }
+                UNREACHABLE => {
+                    self.unreachable.insert(from, reader.varint()?);
+                }
                 _ => break,
             }
         }
@@ -201,6 +227,7 @@ impl NodeReports {
         self.capacities.retain(|node, _| members.contains(node));
         self.presentations.retain(|node, _| members.contains(node));
         self.applied.retain(|node, _| members.contains(node));
+        self.unreachable.retain(|node, _| members.contains(node));
     }
 
     /// The highest applied index that another member of an unsharded cluster has reported.

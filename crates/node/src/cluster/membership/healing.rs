@@ -21,6 +21,7 @@ use super::policy::{
 use super::stalls::StallDetector;
 use crate::cluster::events::EventLog;
 use crate::cluster::health::Health;
+use crate::cluster::health::gossip::Gossip;
 use crate::cluster::membership::has_placement;
 use crate::context::local::LocalNode;
 
@@ -204,6 +205,7 @@ impl HealthTracker {
     fn policy_input<'a>(
         &self,
         replica: &'a Replica,
+        gossip: &Gossip,
         manual: &ManualTransfer,
     ) -> Option<PolicyInput<'a>> {
         let members = replica.members();
@@ -236,6 +238,8 @@ impl HealthTracker {
             })
         });
         let is_chosen = manual.0.is_some_and(|at| replica.now().since(at) < MANUAL_TRANSFER_HOLD);
+        let has_broken_link =
+            |voter: &NodeId| gossip.machines.compare_links(replica, *voter).is_lt();
         Some(PolicyInput {
             policy: members.policy()?,
             leader: replica.node(),
@@ -243,6 +247,7 @@ impl HealthTracker {
             since_swap: self.since_swap,
             may_shrink: has_placement(replica),
             may_transfer: !is_chosen
+                && !replica.configuration().voters.iter().any(has_broken_link)
                 && self.since_transfer.is_none_or(|it| it >= REBALANCE_INTERVAL),
         })
     }
@@ -252,10 +257,11 @@ impl HealthTracker {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
+        gossip: &Gossip,
         manual: &ManualTransfer,
         events: &mut EventLog,
     ) {
-        let policy_input = self.policy_input(replica, manual);
+        let policy_input = self.policy_input(replica, gossip, manual);
         let Some((step, reason)) = policy_input.and_then(|it| decide(&it)) else { return };
         let change = match step {
             Step::Swap { old, new } => {
