@@ -4,7 +4,7 @@
 //! ```text
 //!                    cache      records read or written lately, by key
 //!                    ranges     collections that are in use, each as a whole
-//!                    marks      for far more keys: that the record is absent, or has no expiry
+//!                    marks      for far more keys: that the record is absent, or when it expires
 //!   puts, deletes ─► recent     an ordered map of what is not durable yet (a memory engine)
 //!                    flushing   the one before it, frozen, on its way to the disk
 //!                    base       a tree of sorted tables: what is durable, with its applied index
@@ -246,9 +246,12 @@ impl DiskEngine {
         let is_absent = |need: &mut Prefetch| self.base.lacks(&need.key);
         let MemoryLayers { marks, cache, .. } = &mut self.resident;
         let mut has_evicted = false;
-        for Prefetch { key, only_replaced } in missing.extract_if(.., is_absent) {
-            has_evicted |=
-                if only_replaced { marks.mark_absent(&key) } else { cache.admit_absent(&key) };
+        for Prefetch { key, replaced_at_ms } in missing.extract_if(.., is_absent) {
+            has_evicted |= if replaced_at_ms.is_some() {
+                marks.mark_absent(&key)
+            } else {
+                cache.admit_absent(&key)
+            };
         }
         has_evicted
     }
@@ -381,8 +384,8 @@ impl Engine for DiskEngine {
         self.overlay_with(key)?.patch(key, patches)
     }
 
-    fn mark_plain(&mut self, key: &[u8]) {
-        self.resident.marks.mark(key);
+    fn mark_plain(&mut self, key: &[u8], expire_ms: Option<u64>) {
+        self.resident.marks.mark(key, expire_ms);
     }
 
     fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {

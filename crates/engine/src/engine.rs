@@ -177,8 +177,9 @@ impl Deref for FoundValue<'_> {
 pub enum OldRecord<'a> {
     /// There is no record.
     Absent,
-    /// There is a record, and its last put was marked by [`Engine::mark_plain`].
-    Plain,
+    /// There is a record, and its last put was marked by [`Engine::mark_plain`], with this expiry
+    /// time.
+    Plain(Option<u64>),
     /// The existing record's value.
     Record(FoundValue<'a>),
 }
@@ -434,9 +435,10 @@ pub trait Engine: Reader + Send {
     }
 
     /// Marks the record of `key`, which the previous call has put, as plain: a write that replaces
-    /// or removes the record only needs to know that it exists. A disk engine can remember this for
-    /// far more keys than it can cache records. [`Engine::replaced`] returns the mark.
-    fn mark_plain(&mut self, _key: &[u8]) {}
+    /// or removes the record only needs to know that it exists, and when it expires. A disk engine
+    /// can remember this for far more keys than it can cache records. [`Engine::replaced`] returns
+    /// the mark.
+    fn mark_plain(&mut self, _key: &[u8], _expire_ms: Option<u64>) {}
     /// Returns what a write needs to know about the record of `key` before replacing or removing
     /// it.
     ///
@@ -632,8 +634,8 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
         (**self).rename(from, to)
     }
 
-    fn mark_plain(&mut self, key: &[u8]) {
-        (**self).mark_plain(key);
+    fn mark_plain(&mut self, key: &[u8], expire_ms: Option<u64>) {
+        (**self).mark_plain(key, expire_ms);
     }
 
     fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {

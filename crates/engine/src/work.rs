@@ -51,15 +51,23 @@ impl fmt::Debug for Work {
 pub struct Prefetch {
     /// The record's key.
     pub key: Vec<u8>,
-    /// The batch will only replace or remove the record, with [`crate::Engine::replaced`], and
-    /// never read it.
-    pub only_replaced: bool,
+    /// Set if the batch will only replace or remove the record, with [`crate::Engine::replaced`].
+    /// The batch still reads a record that has expired by this time.
+    pub replaced_at_ms: Option<u64>,
+}
+
+impl Prefetch {
+    /// True if the batch will not read a plain record that expires at `expire_ms`.
+    #[must_use]
+    pub fn skips_plain(&self, expire_ms: Option<u64>) -> bool {
+        self.replaced_at_ms.is_some_and(|now_ms| expire_ms.is_none_or(|at_ms| at_ms > now_ms))
+    }
 }
 
 impl From<Vec<u8>> for Prefetch {
     /// Creates a request for a record that the batch will read.
     fn from(key: Vec<u8>) -> Self {
-        Self { key, only_replaced: false }
+        Self { key, replaced_at_ms: None }
     }
 }
 

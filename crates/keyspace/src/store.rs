@@ -325,7 +325,7 @@ impl Store {
     ) -> Result<Option<RecordSummary>, EngineError> {
         match self.engine.replaced(place.meta.as_slice())? {
             OldRecord::Absent => Ok(None),
-            OldRecord::Plain => Ok(Some(RecordSummary::PLAIN)),
+            OldRecord::Plain(expire_ms) => Ok(Some(RecordSummary::plain(expire_ms))),
             OldRecord::Record(bytes) => RecordSummary::decode(&bytes).map(Some),
         }
     }
@@ -344,11 +344,11 @@ impl Store {
         Ok(())
     }
 
-    /// Marks the record just put at `place` as plain, if it has no expiry and no records of
+    /// Marks the record just put at `place` as plain, if it has no expiring fields and no records of
     /// elements. The next write can then replace it without reading it.
     fn mark(&mut self, place: &KeyLocation<'_>, new: RecordSummary) {
-        if new == RecordSummary::PLAIN {
-            self.engine.mark_plain(place.meta.as_slice());
+        if new == RecordSummary::plain(new.expire_ms()) {
+            self.engine.mark_plain(place.meta.as_slice(), new.expire_ms());
         }
     }
 

@@ -1,7 +1,8 @@
 //! Caches *marks*, which let a write replace or delete a record without reading it from disk. A
 //! mark states either that the key has no record, or that the record is "plain", meaning that it
-//! has no associated data such as an expiry ([`crate::Engine::mark_plain`]). A mark takes ten bytes
-//! where a record would take hundreds, so this cache covers far more keys than the record cache.
+//! has no associated data besides an expiry time ([`crate::Engine::mark_plain`]). A mark takes ten
+//! bytes, or twenty with an expiry time, where a record would take hundreds. This cache therefore
+//! covers far more keys than the record cache.
 //!
 //! A key is identified by 80 bits of a keyed hash, which are compared with the hashes of the twelve
 //! keys in its bucket. The probability of a false match is 1 in 10^23 per write. An attacker can't
@@ -36,8 +37,10 @@ const TOGETHER: usize = 16;
 const CHANGES_KEPT: usize = 4096;
 
 /// A bucket begins with four words: (1) a bit for each key that was marked again since the clock
-/// hand passed; (2) the clock hand; (3) a bit for each key that is absent; (4) not used. Then come
-/// the first words of all keys' tags, their second words, and so on.
+/// hand passed; (2) the clock hand; (3) a bit for each key that is absent; (4) a bit for each slot
+/// that holds an expiry time. Then come the first words of all slots, their second words, and so on.
+///
+/// A slot holds a key's tag, or the [number](owner_word) of a key's slot and that key's expiry time.
 type Bucket = [u16; WORDS];
 /// A key's hash tag. The first word is never 0, because 0 marks a free slot.
 type HashTag = [u16; TAG_WORDS];
@@ -45,8 +48,8 @@ type HashTag = [u16; TAG_WORDS];
 /// A key's mark, which states whether the key has a plain record or no record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PresenceMark {
-    /// The record exists and has no associated data, such as an expiry.
-    Plain,
+    /// The record exists, and has no associated data besides this expiry time.
+    Plain(Option<u64>),
     /// There is no record.
     Absent,
 }
@@ -58,11 +61,11 @@ struct KeySlot {
     tag: HashTag,
 }
 
-/// A key that was put or deleted in the open batch, and whether its record is plain now.
+/// A key that was put or deleted in the open batch, and its new mark, if it has one.
 #[derive(Clone, Copy, Debug)]
 struct PendingMark {
     identity: KeySlot,
-    plain: bool,
+    mark: Option<PresenceMark>,
 }
 
 /// A hash table of fixed size with the marks of keys. In a full bucket, a new mark evicts another.
@@ -110,19 +113,33 @@ fn place(bucket: &mut Bucket, at: usize, tag: HashTag) {
     }
 }
 
+fn holds_expiry(bucket: &Bucket, at: usize) -> bool {
+    bucket[3] & (1 << at) != 0
+}
+
+/// The first word of the slot that holds the expiry time of the key at `at`. It is never 0.
+fn owner_word(at: usize) -> u16 {
+    1 << at
+}
+
+/// Returns the slot with the expiry time of the key at `at`.
+fn expiry_slot(bucket: &Bucket, at: usize) -> Option<usize> {
+    (bucket[3] != 0).then_some(())?;
+    (0..KEYS).find(|it| holds_expiry(bucket, *it) && tags(bucket).get(*it) == Some(&owner_word(at)))
+}
+
 fn mark_at(bucket: &Bucket, at: usize) -> PresenceMark {
-    if bucket[2] & (1 << at) == 0 { PresenceMark::Plain } else { PresenceMark::Absent }
-}
-
-fn set_mark(bucket: &mut Bucket, at: usize, mark: PresenceMark) {
-    match mark {
-        PresenceMark::Plain => bucket[2] &= !(1 << at),
-        PresenceMark::Absent => bucket[2] |= 1 << at,
+    if bucket[2] & (1 << at) != 0 {
+        return PresenceMark::Absent;
     }
+    PresenceMark::Plain(expiry_slot(bucket, at).map(|slot| {
+        let words = tags(bucket).iter().skip(KEYS + slot).step_by(KEYS);
+        words.fold(0, |time, word| time << u16::BITS | u64::from(*word))
+    }))
 }
 
-/// Where a mark was placed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Where a mark was placed, from the least to the most consequential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum InsertResult {
     /// The key already had a slot.
     Again,
@@ -132,15 +149,30 @@ enum InsertResult {
     DrivingOut,
 }
 
-/// Chooses the mark to evict. Absent keys go first, because many are looked up once and never
-/// written. Otherwise the clock algorithm decides: a key that was written again since the clock
-/// hand passed stays for another round.
-fn victim(bucket: &mut Bucket) -> usize {
+fn free_expiry(bucket: &mut Bucket, at: usize) {
+    if let Some(slot) = expiry_slot(bucket, at) {
+        bucket[3] &= !(1 << slot);
+        place(bucket, slot, [0; TAG_WORDS]);
+    }
+}
+
+/// Frees the slots of the key at `at`.
+fn free(bucket: &mut Bucket, at: usize) {
+    free_expiry(bucket, at);
+    bucket[0] &= !(1 << at);
+    bucket[2] &= !(1 << at);
+    place(bucket, at, [0; TAG_WORDS]);
+}
+
+/// Chooses the mark to evict, other than the plain mark at `kept`. Absent keys go first, because
+/// many are looked up once and never written. Otherwise the clock algorithm decides: a key that was
+/// written again since the clock hand passed stays for another round.
+fn victim(bucket: &mut Bucket, kept: Option<usize>) -> usize {
     if bucket[2] != 0 {
         return bucket[2].trailing_zeros() as usize;
     }
     let mut at = usize::from(bucket[1]) % KEYS;
-    while bucket[0] & (1 << at) != 0 {
+    while bucket[0] & (1 << at) != 0 || holds_expiry(bucket, at) || kept == Some(at) {
         bucket[0] &= !(1 << at);
         at = (at + 1) % KEYS;
     }
@@ -148,29 +180,41 @@ fn victim(bucket: &mut Bucket) -> usize {
     at
 }
 
+/// Returns a free slot. In a full bucket, evicts a mark other than the plain mark at `kept`.
+fn allocate(bucket: &mut Bucket, kept: Option<usize>) -> (usize, InsertResult) {
+    if let Some(at) = tags(bucket).iter().take(KEYS).position(|first| *first == 0) {
+        return (at, InsertResult::Free);
+    }
+    let at = victim(bucket, kept);
+    free(bucket, at);
+    (at, InsertResult::DrivingOut)
+}
+
+/// Sets the mark of the key at `at`. Only a new expiry time can evict another mark.
+fn set_mark(bucket: &mut Bucket, at: usize, mark: PresenceMark) -> InsertResult {
+    free_expiry(bucket, at);
+    bucket[2] &= !(1 << at);
+    bucket[2] |= u16::from(mark == PresenceMark::Absent) << at;
+    let PresenceMark::Plain(Some(time)) = mark else { return InsertResult::Again };
+    let (slot, result) = allocate(bucket, Some(at));
+    let [a, b, c, d, e, f, g, h] = time.to_be_bytes();
+    let words = [owner_word(at).to_be_bytes(), [a, b], [c, d], [e, f], [g, h]];
+    place(bucket, slot, words.map(u16::from_be_bytes));
+    bucket[3] |= 1 << slot;
+    // `Free` would count the bucket as newly touched memory at each change of the expiry time.
+    if result == InsertResult::Free { InsertResult::Again } else { result }
+}
+
 fn put(bucket: &mut Bucket, tag: HashTag, mark: PresenceMark) -> InsertResult {
     if let Some(at) = position(bucket, tag) {
         // Protect the mark from eviction only if the key was written before, and so is marked as
         // plain. A key that was only looked up and found absent gets no such protection.
-        if mark_at(bucket, at) == PresenceMark::Plain {
-            bucket[0] |= 1 << at;
-        }
-        set_mark(bucket, at, mark);
-        return InsertResult::Again;
+        bucket[0] |= !bucket[2] & (1 << at);
+        return set_mark(bucket, at, mark);
     }
-    let free = tags(bucket).iter().take(KEYS).position(|first| *first == 0);
-    let at = free.unwrap_or_else(|| victim(bucket));
+    let (at, result) = allocate(bucket, None);
     place(bucket, at, tag);
-    set_mark(bucket, at, mark);
-    if free.is_some() { InsertResult::Free } else { InsertResult::DrivingOut }
-}
-
-fn remove(bucket: &mut Bucket, tag: HashTag) {
-    if let Some(at) = position(bucket, tag) {
-        bucket[0] &= !(1 << at);
-        set_mark(bucket, at, PresenceMark::Plain);
-        place(bucket, at, [0; TAG_WORDS]);
-    }
+    result.max(set_mark(bucket, at, mark))
 }
 
 impl PresenceTable {
@@ -268,12 +312,12 @@ impl PresenceTable {
         self.last_is_noted = self.may_have(key);
         if self.last_is_noted {
             let identity = self.identity(key);
-            self.changes.push(PendingMark { identity, plain: false });
+            self.changes.push(PendingMark { identity, mark: None });
         }
     }
 
     /// Marks `key`, which was put last, as plain.
-    pub(super) fn mark(&mut self, key: &[u8]) {
+    pub(super) fn mark(&mut self, key: &[u8], expire_ms: Option<u64>) {
         if !self.note_space(key) {
             return;
         }
@@ -286,7 +330,7 @@ impl PresenceTable {
                 identity.is_none_or(|identity| identity == last.identity),
                 "only what was put last can be marked"
             );
-            last.plain = true;
+            last.mark = Some(PresenceMark::Plain(expire_ms));
         }
     }
 
@@ -299,13 +343,13 @@ impl PresenceTable {
             let bits =
                 |change: &PendingMark| self.bucket(change.identity.bucket).map_or(0, |it| it[0]);
             std::hint::black_box(changes.iter().map(bits).fold(0, |all, bits| all | bits));
-            for PendingMark { identity, plain } in changes {
+            for PendingMark { identity, mark } in changes {
                 let Some(bucket) = self.bucket_mut(identity.bucket) else { continue };
-                if *plain {
-                    let placed = put(bucket, identity.tag, PresenceMark::Plain);
+                if let Some(mark) = mark {
+                    let placed = put(bucket, identity.tag, *mark);
                     self.placed += u64::from(placed == InsertResult::Free);
-                } else {
-                    remove(bucket, identity.tag);
+                } else if let Some(at) = position(bucket, identity.tag) {
+                    free(bucket, at);
                 }
             }
         }
@@ -332,6 +376,8 @@ impl PresenceTable {
 
 #[cfg(test)]
 mod tests {
+    use std::hash::Hasher as _;
+
     use super::*;
 
     fn key(n: u32) -> [u8; 5] {
@@ -340,13 +386,13 @@ mod tests {
     }
 
     fn has(keys: &PresenceTable, key: &[u8]) -> bool {
-        keys.of(key) == Some(PresenceMark::Plain)
+        keys.of(key) == Some(PresenceMark::Plain(None))
     }
 
     fn mark(keys: &mut PresenceTable, all: impl Iterator<Item = u32>) {
         for n in all {
             keys.change(&key(n));
-            keys.mark(&key(n));
+            keys.mark(&key(n), None);
         }
         keys.end_batch();
     }
@@ -355,7 +401,7 @@ mod tests {
     fn a_key_presence_mark_is_set_or_cleared_only_when_the_write_batch_ends() {
         let mut keys = PresenceTable::new(64 * 1024);
         keys.change(&key(1));
-        keys.mark(&key(1));
+        keys.mark(&key(1), None);
         assert!(!has(&keys, &key(1)), "the batch is open");
         keys.end_batch();
         assert!(has(&keys, &key(1)));
@@ -370,9 +416,50 @@ mod tests {
             keys.change(&key(n));
         }
         keys.change(&key(4));
-        keys.mark(&key(4));
+        keys.mark(&key(4), None);
         keys.end_batch();
         assert!(!has(&keys, &key(3)) && has(&keys, &key(4)));
+    }
+
+    #[test]
+    fn a_full_bucket_never_returns_an_outdated_mark_or_another_keys_expiry_time() {
+        for seed in 0..20 {
+            println!("seed {seed}");
+            let mut keys = PresenceTable::new(1);
+            let mut state = SipHasher13::new_with_keys(seed, 0);
+            let mut random = || {
+                state.write_u8(0);
+                state.finish()
+            };
+            let mut latest = [None; 16];
+            for _ in 0..2_000 {
+                let [n, kind, action, ..] = random().to_le_bytes();
+                let (key, n) = (key(u32::from(n % 16)), usize::from(n % 16));
+                let time = [None, Some(0), Some(u64::MAX), Some(random())][usize::from(kind % 4)];
+                latest[n] = match action % 6 {
+                    0 => {
+                        keys.change(&key);
+                        None
+                    }
+                    1 => {
+                        keys.mark_absent(&key);
+                        Some(PresenceMark::Absent)
+                    }
+                    _ => {
+                        keys.change(&key);
+                        keys.mark(&key, time);
+                        Some(PresenceMark::Plain(time))
+                    }
+                };
+                keys.end_batch();
+                assert_eq!(keys.of(&key), latest[n]);
+                for (n, latest) in (0..).zip(latest) {
+                    assert!(keys.of(&self::key(n)).is_none_or(|mark| Some(mark) == latest), "{n}");
+                }
+            }
+            mark(&mut keys, (100..112).cycle().take(48));
+            assert_eq!((100..112).filter(|n| has(&keys, &key(*n))).count(), 12, "no slot leaks");
+        }
     }
 
     #[test]
@@ -382,7 +469,7 @@ mod tests {
         keys.change(&key(1));
         // No key with this first byte has been marked before.
         keys.change(b"other");
-        keys.mark(b"other");
+        keys.mark(b"other", None);
         keys.end_batch();
         assert!(!has(&keys, &key(1)) && has(&keys, b"other"));
     }
@@ -393,7 +480,7 @@ mod tests {
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
         keys.change(b"");
-        keys.mark(b"");
+        keys.mark(b"", None);
         keys.end_batch();
         assert!(!has(&keys, b"") && !has(&keys, &key(1)));
     }
@@ -410,7 +497,7 @@ mod tests {
         keys.end_batch();
         assert_eq!(
             [1, 2, 3, 4].map(|n| keys.of(&key(n))),
-            [Some(PresenceMark::Plain), None, Some(PresenceMark::Absent), None]
+            [Some(PresenceMark::Plain(None)), None, Some(PresenceMark::Absent), None]
         );
         keys.clear();
         assert_eq!(keys.of(&key(3)), None);

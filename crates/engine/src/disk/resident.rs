@@ -129,7 +129,7 @@ impl MemoryLayers {
             return self.below_recent(key).map(OldRecord::from);
         }
         match self.marks.of(key) {
-            Some(PresenceMark::Plain) => Ok(OldRecord::Plain),
+            Some(PresenceMark::Plain(expire_ms)) => Ok(OldRecord::Plain(expire_ms)),
             Some(PresenceMark::Absent) => Ok(OldRecord::Absent),
             None => self.below_recent(key).map(OldRecord::from),
         }
@@ -138,7 +138,11 @@ impl MemoryLayers {
     /// True if `need` requires no disk read, because the batch only replaces the key, and the key's
     /// mark says whether the record exists.
     pub(super) fn is_marked_enough(&self, need: &Prefetch) -> bool {
-        need.only_replaced && self.marks.of(&need.key).is_some()
+        need.replaced_at_ms.is_some()
+            && self.marks.of(&need.key).is_some_and(|mark| match mark {
+                PresenceMark::Plain(expire_ms) => need.skips_plain(expire_ms),
+                PresenceMark::Absent => true,
+            })
     }
 
     /// True when the record of `key`, or its absence, is known without a search of the overlays.

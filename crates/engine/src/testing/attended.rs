@@ -139,8 +139,8 @@ impl<E: Engine> Engine for ThreadedEngine<E> {
         self.engine.edit(key, edit)
     }
 
-    fn mark_plain(&mut self, key: &[u8]) {
-        self.engine.mark_plain(key);
+    fn mark_plain(&mut self, key: &[u8], expire_ms: Option<u64>) {
+        self.engine.mark_plain(key, expire_ms);
     }
 
     fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {

@@ -4,7 +4,7 @@
 //! against the second engine's record and the keys that were marked. Views are compared record by
 //! record as they are read.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
@@ -20,8 +20,8 @@ use crate::work::FetchResult;
 #[derive(Debug)]
 pub struct MirrorEngine<A, B> {
     both: MirrorReader<A, B>,
-    /// The keys whose last put was followed by `mark_plain`.
-    plain: BTreeSet<Vec<u8>>,
+    /// The keys whose last put was followed by `mark_plain`, with their expiry times.
+    plain: BTreeMap<Vec<u8>, Option<u64>>,
 }
 
 /// A reader that compares the first engine's in-memory records with the second engine's full state.
@@ -53,7 +53,7 @@ impl<A: Engine, B: Engine> MirrorEngine<A, B> {
     pub fn new(first: A, second: B) -> Self {
         assert_eq!(first.applied(), second.applied(), "the mirrored engines differ from the start");
         compare_all(&first, &second);
-        Self { both: MirrorReader { first, second }, plain: BTreeSet::new() }
+        Self { both: MirrorReader { first, second }, plain: BTreeMap::new() }
     }
 
     /// Compares all records of both.
@@ -178,18 +178,18 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
         })
     }
 
-    fn mark_plain(&mut self, key: &[u8]) {
-        self.plain.insert(key.to_vec());
-        self.both.second.mark_plain(key);
-        self.both.first.mark_plain(key);
+    fn mark_plain(&mut self, key: &[u8], expire_ms: Option<u64>) {
+        self.plain.insert(key.to_vec(), expire_ms);
+        self.both.second.mark_plain(key, expire_ms);
+        self.both.first.mark_plain(key, expire_ms);
     }
 
     fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         let told = self.both.first.replaced(key)?;
         let other = self.both.second.get(key)?;
         match &told {
-            OldRecord::Plain => assert!(
-                other.is_some() && self.plain.contains(key),
+            OldRecord::Plain(expire_ms) => assert!(
+                other.is_some() && self.plain.get(key) == Some(expire_ms),
                 "mirror: {} is not plain",
                 key.escape_ascii()
             ),

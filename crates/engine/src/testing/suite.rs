@@ -474,7 +474,7 @@ pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: OpenFn<'_>) {
                 }
                 _ => {
                     engine.put(&key, value.clone()).expect("put");
-                    engine.mark_plain(&key);
+                    engine.mark_plain(&key, None);
                     changed.insert(key.clone(), value);
                 }
             }

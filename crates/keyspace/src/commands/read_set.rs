@@ -188,9 +188,15 @@ fn databases_of(db: u8, command: Id, args: Args<'_>, at: usize) -> (u8, Option<u
 
 /// Adds the records for `access` to `needs`. For a command's key, [`Access::identity`] must reflect
 /// everything that determines the records.
-pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut Vec<Prefetch>) {
-    let mut read = |key: space::KeyBuf, only_replaced| {
-        needs.push(Prefetch { key: key.as_slice().to_vec(), only_replaced });
+pub(crate) fn needs_of(
+    access: &Access<'_>,
+    now_ms: u64,
+    databases: &Databases,
+    needs: &mut Vec<Prefetch>,
+) {
+    let mut read = |key: space::KeyBuf, only_replaced: bool| {
+        let replaced_at_ms = only_replaced.then_some(databases.expiry_clock(now_ms));
+        needs.push(Prefetch { key: key.as_slice().to_vec(), replaced_at_ms });
     };
     match *access {
         Access::Key { db, command, args, at } => {

@@ -58,14 +58,15 @@ impl Keyspace {
         self.store.engine_mut().background_mut()?.fetch(needs)
     }
 
-    /// Adds the records that `access` needs to `needs`. The record of a command's key comes last.
-    /// The record keys are valid only for the current [`Keyspace::placement`].
-    pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
+    /// Adds the records that `access` needs at the timestamp `now_ms` to `needs`. The record of a
+    /// command's key comes last. The record keys are valid only for the current
+    /// [`Keyspace::placement`].
+    pub fn add_needs_of(&self, access: &Access<'_>, now_ms: u64, needs: &mut Vec<Prefetch>) {
         let before = needs.len();
-        read_set::needs_of(access, self.store.system.databases.get(), needs);
+        read_set::needs_of(access, now_ms, self.store.system.databases.get(), needs);
         // To publish `type_changed`, even a blind write must read the type of the old value.
         if self.store.tells(Class::TypeChanged) {
-            needs.iter_mut().skip(before).for_each(|need| need.only_replaced = false);
+            needs.iter_mut().skip(before).for_each(|need| need.replaced_at_ms = None);
         }
     }
 

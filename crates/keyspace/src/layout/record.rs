@@ -184,8 +184,10 @@ pub(crate) struct RecordSummary {
 }
 
 impl RecordSummary {
-    /// The summary of a record that has neither an expiry nor separate element records.
-    pub(crate) const PLAIN: Self = Self { expire_ms: None, object: None, fields_expire_ms: None };
+    /// The summary of a record that has neither expiring fields nor separate element records.
+    pub(crate) fn plain(expire_ms: Option<u64>) -> Self {
+        Self { expire_ms, object: None, fields_expire_ms: None }
+    }
 
     fn of(head: &RecordHeader, object: Option<u64>) -> Self {
         Self { expire_ms: head.expire_ms, object, fields_expire_ms: head.fields_expire_ms }

@@ -100,9 +100,9 @@ impl Keyspace {
         }
         let physical = self.store.system.databases.get().row(db).physical;
         let record = |key| space::meta(physical, key).as_slice().to_vec();
-        // `only_replaced` skips records that are marked plain. They have no records of elements, so
-        // their sizes do not matter.
-        let need = |key| Prefetch { key: record(key), only_replaced: true };
+        // `replaced_at_ms` skips records that are marked plain. They have no records of elements,
+        // so their sizes do not matter.
+        let need = |key| Prefetch { key: record(key), replaced_at_ms: Some(0) };
         self.fetch(&sources(spec, args).map(need).collect::<Vec<_>>())
     }
 

@@ -33,6 +33,10 @@ const BLIND: &[&[&str]] = &[
     &["UNLINK", "k17"],
     &["KV.PUT", "k18", "new", "", "0"],
     &["KV.DELETE", "k19", ""],
+    &["SETEX", "session", "100", "new"],
+    &["SET", "lock", "new", "NX", "PX", "100"],
+    &["SET", "kept ttl", "new", "KEEPTTL"],
+    &["DEL", "logged out"],
 ];
 
 /// Writes that read one record or several.
@@ -198,7 +202,7 @@ fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Prefetch> {
     let mut needs = Vec::new();
     for at in spec.key_positions(args) {
         let want = Access::Key { db: 0, command: spec.id, args, at };
-        keyspace.add_needs_of(&want, &mut needs);
+        keyspace.add_needs_of(&want, 1001 + keyspace.applied(), &mut needs);
     }
     needs
 }
@@ -209,6 +213,10 @@ fn cold(dir: &Path) -> Keyspace {
     disk.seal(b"").unwrap();
     let mut keyspace = Keyspace::open(Box::new(ThreadedEngine::inline(disk))).unwrap();
     let value = "v".repeat(900);
+    for key in ["session", "lock", "kept ttl", "logged out"] {
+        apply(&mut keyspace, &["SET", key, &value, "EX", "1000"]);
+    }
+    apply(&mut keyspace, &["SET", "expired", &value, "PX", "100"]);
     for n in 0..KEYS {
         let key = format!("k{n}");
         apply(&mut keyspace, &["SET", &key, &value]);
@@ -238,10 +246,11 @@ fn a_blind_write_does_not_load_the_replaced_value_from_disk() {
     let waited = |keyspace: &Keyspace| keyspace.engine().stats().waited_reads;
     for words in BLIND {
         let needs = needs(&keyspace, words);
-        assert!(needs.iter().any(|need| need.only_replaced), "{words:?}: {needs:?}");
+        assert!(needs.iter().any(|need| need.replaced_at_ms.is_some()), "{words:?}: {needs:?}");
         let before = waited(&keyspace);
         // A deletion reads the key's tombstone record, but not the key's own record.
-        let of_records: Vec<_> = needs.iter().filter(|need| need.only_replaced).cloned().collect();
+        let of_records: Vec<_> =
+            needs.iter().filter(|need| need.replaced_at_ms.is_some()).cloned().collect();
         assert!(keyspace.fetch(&of_records).is_none(), "{words:?}");
         while let Some(fetch) = keyspace.fetch(&needs) {
             keyspace.admit(fetch.run().into());
@@ -252,12 +261,23 @@ fn a_blind_write_does_not_load_the_replaced_value_from_disk() {
 }
 
 #[test]
+fn a_blind_write_has_the_record_of_an_expired_key_prefetched() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut keyspace = cold(dir.path());
+    let (words, before) = (["SETEX", "expired", "100", "new"], keyspace.engine().stats());
+    let fetch = keyspace.fetch(&needs(&keyspace, &words)).unwrap();
+    keyspace.admit(fetch.run().into());
+    apply(&mut keyspace, &words);
+    assert_eq!(keyspace.engine().stats().waited_reads, before.waited_reads);
+}
+
+#[test]
 fn a_write_that_reads_its_record_has_it_prefetched() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = cold(dir.path());
     for words in LOOKING {
         let needs = needs(&keyspace, words);
-        assert!(!needs.iter().any(|need| need.only_replaced), "{words:?}");
+        assert!(!needs.iter().any(|need| need.replaced_at_ms.is_some()), "{words:?}");
         let before = keyspace.engine().stats().waited_reads;
         let is_cold = |need: &Prefetch| keyspace.engine().resident().get(&need.key).is_err();
         assert!(needs.iter().any(is_cold), "{words:?} has its record in no cache");
@@ -307,7 +327,7 @@ fn a_key_that_is_only_read_can_be_prefetched() {
     let mut keyspace = cold(dir.path());
     assert!(!keyspace.knows(0, b"k50"));
     let mut needs = Vec::new();
-    keyspace.add_needs_of(&Access::Read { db: 0, key: b"k50" }, &mut needs);
+    keyspace.add_needs_of(&Access::Read { db: 0, key: b"k50" }, 0, &mut needs);
     let fetch = keyspace.fetch(&needs).unwrap();
     keyspace.admit(fetch.run().into());
     assert!(keyspace.knows(0, b"k50"));

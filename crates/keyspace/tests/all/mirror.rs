@@ -234,7 +234,7 @@ fn read_ahead(keyspace: &mut Keyspace, rng: &mut TestRng) {
         let args = call(spec, now_ms, rng);
         let args = args.as_args();
         for at in spec.key_positions(args) {
-            keyspace.add_needs_of(&Access::Key { db, command: spec.id, args, at }, &mut needs);
+            keyspace.add_needs_of(&Access::Key { db, command: spec.id, args, at }, 0, &mut needs);
         }
     }
     let Some(fetch) = keyspace.fetch(&needs) else { return };

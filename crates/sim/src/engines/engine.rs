@@ -2,7 +2,7 @@
 //! only if the key was written or fetched since the last flush. Other keys must be fetched first,
 //! as with a real disk engine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -44,8 +44,9 @@ pub(super) struct SimDiskEngine {
 struct MemoryLayer {
     content: Box<dyn Engine>,
     known: BTreeSet<Vec<u8>>,
-    /// The keys whose existence the engine can confirm without fetching their values.
-    plain: BTreeSet<Vec<u8>>,
+    /// The keys whose existence the engine can confirm without fetching their values, with their
+    /// expiry times.
+    plain: BTreeMap<Vec<u8>, Option<u64>>,
     all_known: bool,
 }
 
@@ -91,7 +92,7 @@ impl SimDiskEngine {
             resident: MemoryLayer {
                 content: Box::new(content),
                 known: BTreeSet::new(),
-                plain: BTreeSet::new(),
+                plain: BTreeMap::new(),
                 all_known: !sealed,
             },
             state,
@@ -130,13 +131,15 @@ impl Engine for SimDiskEngine {
         self.resident.content.put(key, value)
     }
 
-    fn mark_plain(&mut self, key: &[u8]) {
-        self.resident.plain.insert(key.to_vec());
+    fn mark_plain(&mut self, key: &[u8], expire_ms: Option<u64>) {
+        self.resident.plain.insert(key.to_vec(), expire_ms);
     }
 
     fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
-        if !self.resident.knows(key) && self.resident.plain.contains(key) {
-            return Ok(OldRecord::Plain);
+        if !self.resident.knows(key)
+            && let Some(expire_ms) = self.resident.plain.get(key)
+        {
+            return Ok(OldRecord::Plain(*expire_ms));
         }
         self.get(key).map(OldRecord::from)
     }
@@ -245,8 +248,9 @@ impl Background for SimDiskEngine {
         let is_told = |key: &[u8]| key.last().is_none_or(|last| last % 4 > 0);
         let is_absent =
             |key: &[u8]| is_told(key) && matches!(self.resident.content.get(key), Ok(None));
-        let is_enough = |Prefetch { key, only_replaced }: &Prefetch| {
-            *only_replaced && (self.resident.plain.contains(key) || is_absent(key))
+        let is_enough = |need: &Prefetch| match self.resident.plain.get(&need.key) {
+            Some(expire_ms) => need.skips_plain(*expire_ms),
+            None => need.replaced_at_ms.is_some() && is_absent(&need.key),
         };
         let cold = needs.iter().filter(|need| !self.resident.knows(&need.key) && !is_enough(need));
         let cold: Vec<Vec<u8>> = cold.map(|need| need.key.clone()).collect();

@@ -14,7 +14,7 @@ fn with_plain_records(dir: &Path, keys: u32) -> ThreadedEngine<Box<dyn Engine>> 
             let key = [&kind[..], &key.to_be_bytes()].concat();
             engine.put(&key, Bytes::from(vec![1; 1000])).unwrap();
             if kind == b"plain" {
-                engine.mark_plain(&key);
+                engine.mark_plain(&key, None);
             }
         }
         engine.write(u64::from(key) + 1).unwrap();
@@ -31,7 +31,7 @@ fn plain_key(key: u32) -> Vec<u8> {
 fn a_key_with_a_presence_mark_needs_a_disk_read_for_a_get_but_not_an_overwrite() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = with_plain_records(dir.path(), 150);
-    let only_replaced = |key| Prefetch { key, only_replaced: true };
+    let only_replaced = |key| Prefetch { key, replaced_at_ms: Some(0) };
     for key in 0..150 {
         let [plain, other] = [plain_key(key), [&b"other"[..], &key.to_be_bytes()].concat()];
         assert!(
@@ -46,7 +46,7 @@ fn a_key_with_a_presence_mark_needs_a_disk_read_for_a_get_but_not_an_overwrite()
             engine.background_mut().unwrap().fetch(&[only_replaced(other)]).is_some(),
             "{key} was not marked"
         );
-        assert!(matches!(engine.replaced(&plain).unwrap(), OldRecord::Plain), "{key}");
+        assert!(matches!(engine.replaced(&plain).unwrap(), OldRecord::Plain(None)), "{key}");
     }
     assert_eq!(engine.stats().waited_reads, 0);
     // `replaced` reflects every change of a key, even within one batch.
@@ -68,7 +68,7 @@ fn a_key_with_a_presence_mark_needs_a_disk_read_for_a_get_but_not_an_overwrite()
     engine.background_mut().unwrap().checkpoint();
     engine.rest().unwrap();
     assert!(matches!(engine.replaced(&plain_key(8)).unwrap(), OldRecord::Absent));
-    assert!(matches!(engine.replaced(&plain_key(9)).unwrap(), OldRecord::Plain));
+    assert!(matches!(engine.replaced(&plain_key(9)).unwrap(), OldRecord::Plain(None)));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_reset_or_a_restart_clears_all_key_marks() {
     let mut engine = DiskFactory::new(SMALL).open(dir.path()).unwrap().unwrap();
     assert!(matches!(engine.replaced(&plain_key(7)).unwrap(), OldRecord::Record(_)));
     engine.put(&plain_key(7), Bytes::from_static(b"new")).unwrap();
-    engine.mark_plain(&plain_key(7));
+    engine.mark_plain(&plain_key(7), None);
     engine.write(51).unwrap();
     engine.reset();
     assert!(matches!(engine.replaced(&plain_key(7)).unwrap(), OldRecord::Absent));
@@ -101,7 +101,7 @@ fn a_new_key_is_put_without_a_disk_read() {
     engine.background_mut().unwrap().checkpoint();
     engine.rest().unwrap();
     let new: Vec<_> = (10_000..20_000).map(key).collect();
-    let only_replaced = |key: &Vec<u8>| Prefetch { key: key.clone(), only_replaced: true };
+    let only_replaced = |key: &Vec<u8>| Prefetch { key: key.clone(), replaced_at_ms: Some(0) };
     let mut fetched = 0;
     for key in &new {
         fetched +=
@@ -145,14 +145,14 @@ fn no_key_presence_mark_is_created_while_a_write_batch_is_open() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, _) = cold(dir.path());
     let key = b"plain or absent".to_vec();
-    let need = [Prefetch { key: key.clone(), only_replaced: true }];
+    let need = [Prefetch { key: key.clone(), replaced_at_ms: Some(0) }];
     engine.put(&key, Bytes::from_static(b"new")).unwrap();
     engine.delete(&key).unwrap();
     assert!(engine.background_mut().unwrap().fetch(&need).is_none(), "the overlay knows");
     engine.put(&key, Bytes::from_static(b"newer")).unwrap();
     engine.write(engine.applied() + 1).unwrap();
     assert!(matches!(engine.replaced(&key).unwrap(), OldRecord::Record(_)));
-    let need = [Prefetch { key: b"elsewhere".to_vec(), only_replaced: true }];
+    let need = [Prefetch { key: b"elsewhere".to_vec(), replaced_at_ms: Some(0) }];
     engine.put(b"other", Bytes::from_static(b"new")).unwrap();
     assert!(
         engine.background_mut().unwrap().fetch(&need).is_some(),
@@ -168,7 +168,7 @@ fn a_key_whose_mark_is_evicted_by_a_new_key_is_prefetched() {
     let mut engine = ThreadedEngine::inline(fresh(dir.path(), options));
     for key in 0..8_000 {
         engine.put(&plain_key(key), Bytes::from(vec![1; 100])).unwrap();
-        engine.mark_plain(&plain_key(key));
+        engine.mark_plain(&plain_key(key), None);
         engine.write(u64::from(key) + 1).unwrap();
     }
     engine.background_mut().unwrap().checkpoint();
@@ -178,7 +178,7 @@ fn a_key_whose_mark_is_evicted_by_a_new_key_is_prefetched() {
         let old = (0..200).map(|n| plain_key(round * 150 + n));
         let new = (0..1_000).map(|n| plain_key(100_000 + round * 1_000 + n));
         let needs: Vec<_> =
-            old.chain(new).map(|key| Prefetch { key, only_replaced: true }).collect();
+            old.chain(new).map(|key| Prefetch { key, replaced_at_ms: Some(0) }).collect();
         let before = engine.stats().waited_reads;
         let mut fetches = 0;
         while let Some(fetch) = engine.background_mut().unwrap().fetch(&needs) {
@@ -206,7 +206,7 @@ fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
     let keys: Vec<_> = (0..2000).map(plain_key).collect();
     for key in &keys {
         engine.put(key, Bytes::new()).unwrap();
-        engine.mark_plain(key);
+        engine.mark_plain(key, None);
     }
     engine.write(2).unwrap();
     keys.iter().for_each(|key| engine.delete(key).unwrap());

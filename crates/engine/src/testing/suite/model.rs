@@ -1,7 +1,7 @@
 //! Provides the reference model that engines are compared with, and the random number generator
 //! that drives the comparison.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -152,8 +152,8 @@ struct ModelTest {
     rng: TestRng,
     engine: Box<dyn Engine>,
     model: Model,
-    /// Keys whose last put was marked as plain.
-    plain: BTreeSet<Vec<u8>>,
+    /// Keys whose last put was marked as plain, with their expiry times.
+    plain: BTreeMap<Vec<u8>, Option<u64>>,
     in_batch: bool,
     views: Vec<(Box<dyn View>, Model)>,
     copies: Vec<(Box<dyn Engine>, Model)>,
@@ -172,7 +172,7 @@ pub fn random_operations_equal_the_model(open: OpenFn<'_>, seed: u64) {
         rng: TestRng::new(seed),
         engine: open(),
         model: Model::new(),
-        plain: BTreeSet::new(),
+        plain: BTreeMap::new(),
         in_batch: false,
         views: Vec::new(),
         copies: Vec::new(),
@@ -233,8 +233,9 @@ impl ModelTest {
         }
         self.plain.remove(&key);
         if self.rng.below(2) == 0 {
-            self.engine.mark_plain(&key);
-            self.plain.insert(key.clone());
+            let expire_ms = self.rng.below(200).checked_sub(100);
+            self.engine.mark_plain(&key, expire_ms);
+            self.plain.insert(key.clone(), expire_ms);
         }
         self.model.insert(key, value);
         self.in_batch = true;
@@ -244,7 +245,9 @@ impl ModelTest {
     fn assert_replaced(&self, key: &[u8]) {
         let is_true = match self.engine.replaced(key).expect("replaced") {
             OldRecord::Absent => !self.model.contains_key(key),
-            OldRecord::Plain => self.model.contains_key(key) && self.plain.contains(key),
+            OldRecord::Plain(expire_ms) => {
+                self.model.contains_key(key) && self.plain.get(key) == Some(&expire_ms)
+            }
             OldRecord::Record(found) => self.model.get(key).is_some_and(|it| **it == *found),
         };
         assert!(is_true, "{}: {key:?}", self.at());
@@ -301,8 +304,10 @@ impl ModelTest {
 
     /// Prefetches some keys, and delivers the result of this or an earlier prefetch.
     fn read_ahead(&mut self) {
-        let need =
-            |rng: &mut TestRng| Prefetch { key: rng.key(), only_replaced: rng.below(2) == 0 };
+        let need = |rng: &mut TestRng| Prefetch {
+            key: rng.key(),
+            replaced_at_ms: rng.below(200).checked_sub(100),
+        };
         let needs: Vec<Prefetch> = (0..=self.rng.index(20)).map(|_| need(&mut self.rng)).collect();
         let mut fetch = self.engine.background_mut().and_then(|it| it.fetch(&needs));
         if self.rng.below(3) == 0 {
@@ -317,9 +322,9 @@ impl ModelTest {
                 background.hold(fetched);
             }
         }
-        for Prefetch { key, only_replaced } in needs {
+        for Prefetch { key, replaced_at_ms } in needs {
             self.assert_replaced(&key);
-            if !only_replaced {
+            if replaced_at_ms.is_none() {
                 let got = self.engine.get(&key).expect("get").map(FoundValue::into_bytes);
                 assert_eq!(got.as_ref(), self.model.get(&key), "{}: {key:?}", self.at());
             }

@@ -306,8 +306,8 @@ impl Engine for MeteredEngine {
     }
 
     #[inline]
-    fn mark_plain(&mut self, key: &[u8]) {
-        self.engine.mark_plain(key);
+    fn mark_plain(&mut self, key: &[u8], expire_ms: Option<u64>) {
+        self.engine.mark_plain(key, expire_ms);
     }
 
     #[inline]

@@ -79,7 +79,7 @@ impl Node {
     pub(crate) fn read_ahead(&mut self, call: &OwnedCall) -> bool {
         let (spec, args) = (call.spec, call.args.as_args());
         let mut needs = Vec::new();
-        self.keyspace.add_needs_of(&Access::Internal { command: spec.id, args }, &mut needs);
+        self.keyspace.add_needs_of(&Access::Internal { command: spec.id, args }, 0, &mut needs);
         if let Some(fetch) = self.keyspace.fetch(&needs) {
             assert!(self.keyspace.hold(fetch.run().into()).unwrap());
         }

@@ -37,6 +37,7 @@ pub(super) struct ReadSet {
     /// The records to prefetch. The list is valid until the databases are swapped or flushed.
     needs: Vec<Prefetch>,
     placement: [u32; DATABASES as usize],
+    timestamp_ms: u64,
     housekeep: Option<CleanupParams>,
     /// The indexes in `needs` of the keys whose elements the entry may read.
     collections: Vec<usize>,
@@ -57,7 +58,7 @@ impl ReadSet {
             return;
         }
         let before = self.needs.len();
-        keyspace.add_needs_of(access, &mut self.needs);
+        keyspace.add_needs_of(access, self.timestamp_ms, &mut self.needs);
         match *access {
             Access::Key { command, .. } => {
                 let (earlier, added) = self.needs.split_at(before);
@@ -264,6 +265,7 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchReads]) -> Read
     // Collecting the entry's keys here would stall the event loop.
     if !entry::is_long(bytes) {
         let seen = &mut SeenKeys::new();
+        read_set.timestamp_ms = PartDecoder::of_entry(bytes, Vec::new()).map_or(0, |head| head.0);
         read_set.housekeep =
             accesses_of(bytes, placed, &mut |access| read_set.add(keyspace, &access, seen));
     }
