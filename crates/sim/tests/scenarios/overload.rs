@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_api::buffers::Charge;
 use quorate_api::placement::Move;
+use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
 use quorate_engine::EngineKind;
 use quorate_node::Config;
@@ -227,8 +228,11 @@ fn bulk_loads_see_no_error_during_the_split_of_a_shard() {
     let leader = sim.leader().unwrap();
     // The split starts first, because its learners cannot catch up over saturated links.
     assert_eq!(order(sim, "GROW 3"), ok());
-    sim.until("the split is planned", |sim| layout(sim).split.is_some());
-    sim.run_for(Duration::from_millis(100));
+    sim.group = ShardId::FIRST;
+    sim.until("all learners have joined", |sim| {
+        (1..=3).any(|it| sim.node(it).split_report().is_some_and(|split| split.learners.len() == 3))
+    });
+    sim.group = ShardId::ROOT;
     assert_eq!(layout(sim).map.count(), 2, "the split has ended before the loads");
     let loads = [leader, leader % 3 + 1].map(|node| EndlessLoad::start(sim, node));
     sim.until("there are three shards", |sim| layout(sim).map.count() == 3);
