@@ -13,7 +13,7 @@ use quorate_api::{OwnedArgs, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
 use quorate_fuzz::model::ModelEngine;
-use quorate_keyspace::snapshot::{Restore, export};
+use quorate_keyspace::snapshot::{SnapshotRestorer, export};
 use quorate_keyspace::{EntryContext, Keyspace};
 
 #[derive(Arbitrary, Debug)]
@@ -137,7 +137,7 @@ fuzz_target!(|steps: Vec<Step>| {
     }
     let second = on_disk(&factory, &dir.path().join("restored"));
     for engine in [Box::new(MemoryEngine::new()) as Box<dyn Engine>, second] {
-        let mut restore = Restore::new(engine);
+        let mut restore = SnapshotRestorer::new(engine);
         restore.feed(&first).expect("our own snapshot");
         let restored = restore.finish().expect("whole");
         assert_eq!(restored.digest(), keyspaces[0].digest());

@@ -15,9 +15,9 @@ use quorate_search::{
 /// The work per document. A small budget keeps each run short.
 const RECORDS_MAX: u64 = 256;
 
-struct Hash<'a>(Vec<&'a [u8]>);
+struct HashDocument<'a>(Vec<&'a [u8]>);
 
-impl Document for Hash<'_> {
+impl Document for HashDocument<'_> {
     fn values(&self, field: &Field) -> Result<Values<'_>, Error> {
         let value: Option<&[u8]> = self.0.get(field.position).copied();
         Ok(Box::new(value.map(Value::Bytes).into_iter()))
@@ -44,7 +44,7 @@ fn run(input: &[u8]) -> Result<(), Error> {
     let definition = Definition::parse(&lines.next().unwrap_or_default())?;
     let search = SearchRequest::parse(&definition, &lines.next().unwrap_or_default())?;
     let plan = search.plan(TermFormat::Six);
-    let hashes = Vec::from_iter(lines.map(Hash));
+    let hashes = Vec::from_iter(lines.map(HashDocument));
     let mut statistics = search.statistics().unwrap_or_default();
     for hash in &hashes {
         statistics.add(&definition, hash, &mut WorkBudget::new(RECORDS_MAX))?;

@@ -10,7 +10,7 @@ use quorate_api::{OwnedArgs, command};
 use quorate_consensus::snapshot::SnapshotStore;
 use quorate_consensus::{GroupId, Index, MembershipConfig, NodeId, SnapshotMetadata, Term};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::snapshot::{Restore, export};
+use quorate_keyspace::snapshot::{SnapshotRestorer, export};
 use quorate_keyspace::{EntryContext, Keyspace};
 
 fn keyspace() -> Keyspace {
@@ -33,7 +33,7 @@ fn keyspace() -> Keyspace {
 /// Restores the snapshot at `path`, and returns its digest, or `None` if the snapshot is rejected.
 fn read(store: &SnapshotStore, path: &Path) -> Option<u64> {
     let mut reader = store.reader(path).ok()?;
-    let mut restore = Restore::new(Box::new(MemoryEngine::new()));
+    let mut restore = SnapshotRestorer::new(Box::new(MemoryEngine::new()));
     while let Some(chunk) = reader.next_chunk().ok()? {
         restore.feed(&chunk).ok()?;
     }
@@ -43,7 +43,7 @@ fn read(store: &SnapshotStore, path: &Path) -> Option<u64> {
 fuzz_target!(|input: (Vec<u8>, Vec<(u16, Vec<u8>)>)| {
     let (stream, edits) = input;
     // Feed the stream directly, as if another version or a bug had written it with valid checksums.
-    let mut restore = Restore::new(Box::new(MemoryEngine::new()));
+    let mut restore = SnapshotRestorer::new(Box::new(MemoryEngine::new()));
     if restore.feed(&stream).is_ok() {
         drop(restore.finish());
     }

@@ -19,14 +19,14 @@ use crate::process::{DEADLINE, Node, Process, TestDir, ask, quorate, run, run_co
 const INCREMENTS: &str = "appendonlydir/appendonly.aof.1.incr.aof";
 
 /// The data directory and the addresses of one server.
-struct Service {
+struct ServerFixture {
     root: TestDir,
     addr: String,
     /// The address for HTTP clients and other nodes.
     listen: String,
 }
 
-impl Service {
+impl ServerFixture {
     fn new() -> Self {
         let service = Self { root: TestDir::new(), addr: free_addr(), listen: free_addr() };
         fs::create_dir(service.path("")).unwrap();
@@ -108,7 +108,7 @@ fn text(path: &Path) -> &str {
 
 #[test]
 fn redis_conf_and_command_line_arguments_configure_the_node() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let file = "hz 10\nsave 60 1\ntimeout 5\nmaxmemory 100m\nmaxmemory-policy allkeys-lru\n\
                 notify-keyspace-events Ex\n";
     fs::write(service.path("redis.conf"), file).unwrap();
@@ -126,7 +126,7 @@ fn redis_conf_and_command_line_arguments_configure_the_node() {
 
 #[test]
 fn each_start_resets_eviction_and_notification_settings_to_the_configuration() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let cache = "--maxmemory-policy allkeys-lru --notify-keyspace-events Ex --save";
     for (args, expected) in [
         (cache, ["allkeys-lru", "xE"]),
@@ -144,7 +144,7 @@ fn each_start_resets_eviction_and_notification_settings_to_the_configuration() {
 
 #[test]
 fn a_first_start_never_mistakes_damaged_or_unusual_files_for_an_empty_database() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let refusal = |args| {
         let ended = run_command(&mut service.command(args));
         assert!(ended.code == Some(1) && !service.path("quorate").exists(), "{ended:?}");
@@ -165,15 +165,15 @@ fn a_first_start_never_mistakes_damaged_or_unusual_files_for_an_empty_database()
         assert_eq!(service.start("--appendonly yes").ask("GET counter"), "3");
     }
 
-    let empty = Service::new();
+    let empty = ServerFixture::new();
     empty.write_increments(0);
     assert_eq!(empty.start("--appendonly yes").ask("DBSIZE"), ":0");
 }
 
 #[test]
 fn a_first_start_is_refused_if_the_appendonly_setting_would_skip_existing_data() {
-    let refusal = |service: &Service, args| run_command(&mut service.command(args)).err;
-    let (first, second) = (Service::new(), Service::new());
+    let refusal = |service: &ServerFixture, args| run_command(&mut service.command(args)).err;
+    let (first, second) = (ServerFixture::new(), ServerFixture::new());
     first.write_increments(3);
     assert!(refusal(&first, "").contains("set appendonly yes"));
     assert_eq!(first.start("--appendonly yes").process.terminate(), Some(0));
@@ -192,7 +192,7 @@ fn a_first_start_is_refused_if_the_appendonly_setting_would_skip_existing_data()
 
 #[test]
 fn an_unsupported_directive_or_a_damaged_file_creates_nothing() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let ended = run_command(&mut service.command("--replicaof primary 6379"));
     assert_eq!(ended.code, Some(2), "{ended:?}");
     assert!(ended.err.contains("replicaof (the command line)"), "{ended:?}");
@@ -208,7 +208,7 @@ fn an_unsupported_directive_or_a_damaged_file_creates_nothing() {
 
 #[test]
 fn a_first_start_that_is_killed_damages_nothing_and_never_serves_partial_data() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let original = service.write_increments(20_000);
     let temporary = service.path("quorate.importing");
     for (signal, words) in
@@ -233,11 +233,11 @@ fn a_first_start_that_is_killed_damages_nothing_and_never_serves_partial_data() 
 
 #[test]
 fn an_rdb_file_above_maxmemory_is_refused_with_advice_unless_it_was_a_full_cache() {
-    let original = Service::new();
+    let original = ServerFixture::new();
     let fill = "EVAL \"for i = 1, 3000 do redis.call('SET', i, string.rep('x', 1000)) end\" 0";
     assert_eq!(converse(&original.start("").addr, &[fill, "SAVE"], 2), ["$-1", "+OK"]);
     let copy = || {
-        let service = Service::new();
+        let service = ServerFixture::new();
         fs::copy(original.path("dump.rdb"), service.path("dump.rdb")).unwrap();
         service
     };
@@ -273,7 +273,7 @@ fn import_check_needs_no_running_node_unless_an_address_is_specified() {
     if TcpStream::connect("127.0.0.1:7400").is_ok() {
         return eprintln!("skipped: a node is running at the default address");
     }
-    let (service, temporary) = (Service::new(), TestDir::new());
+    let (service, temporary) = (ServerFixture::new(), TestDir::new());
     service.write_increments(3);
     let mut command = quorate();
     command.args(["import", text(&service.path("appendonlydir")), "--check"]);
@@ -285,7 +285,7 @@ fn import_check_needs_no_running_node_unless_an_address_is_specified() {
 
 #[test]
 fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     service.write_increments(3);
     let ended = run_command(&mut service.command("--appendonly yes --appendfilename b.aof"));
     assert!(ended.code == Some(1) && ended.err.contains("b.aof.manifest"), "{ended:?}");
@@ -303,7 +303,7 @@ fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
 
 #[test]
 fn the_advice_for_a_shared_dir_lets_both_servers_start_with_their_own_data() {
-    let (first, second) = (Service::new(), Service::new());
+    let (first, second) = (ServerFixture::new(), ServerFixture::new());
     first.write_increments(3);
     let files = [
         ("appendonlydir/b.aof.manifest", "file b.aof.1.incr.aof seq 1 type i\n"),
@@ -329,7 +329,7 @@ fn the_advice_for_a_shared_dir_lets_both_servers_start_with_their_own_data() {
 
 #[test]
 fn the_version_option_reports_the_redis_version_of_info_in_the_format_of_redis() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let info = service.start("").ask("INFO server");
     let version = info.lines().find_map(|line| line.strip_prefix("redis_version:")).unwrap();
     let ended = run_command(&mut service.command("--version"));
@@ -339,7 +339,7 @@ fn the_version_option_reports_the_redis_version_of_info_in_the_format_of_redis()
 
 #[test]
 fn the_error_for_a_large_incomplete_write_or_zero_padding_names_the_length_that_repairs_the_file() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let complete = service.write_increments(3);
     let cut = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$200000\r\n{}", "x".repeat(100_000));
     for tail in [cut.as_str(), "\0\0\0", "*1\r\n$5\r\nMULTI\r\n\0\0\0"] {
@@ -353,7 +353,7 @@ fn the_error_for_a_large_incomplete_write_or_zero_padding_names_the_length_that_
 }
 
 /// Starts the service `number` as a member of the cluster of all `services`.
-fn start_member(services: &[Service], number: usize, args: &str) -> Node {
+fn start_member(services: &[ServerFixture], number: usize, args: &str) -> Node {
     let secret = services[0].root.path().join("secret");
     fs::write(&secret, "a secret of sufficient length").unwrap();
     let members = Vec::from_iter(services.iter().map(|service| service.listen.as_str())).join(",");
@@ -365,7 +365,7 @@ fn start_member(services: &[Service], number: usize, args: &str) -> Node {
     services[number].start_command(&mut command)
 }
 
-fn wait_for_three_voters(service: &Service) {
+fn wait_for_three_voters(service: &ServerFixture) {
     until("three voters", || {
         let list = run(&["member", "list", "--addr", &service.listen]).out;
         let is_voter = |row: &&str| row.split_whitespace().nth(3) == Some("yes");
@@ -376,7 +376,7 @@ fn wait_for_three_voters(service: &Service) {
 #[test]
 fn a_member_without_requirepass_requires_the_current_password_of_the_first_node() {
     for user in ["", "--user default on nopass ~* &* +@all"] {
-        let services = [Service::new(), Service::new()];
+        let services = [ServerFixture::new(), ServerFixture::new()];
         assert_eq!(services[0].start(user).process.terminate(), Some(0));
         let start_first =
             |password| start_member(&services, 0, &format!("--requirepass {password} {user}"));
@@ -396,7 +396,7 @@ fn a_member_without_requirepass_requires_the_current_password_of_the_first_node(
 
 #[test]
 fn a_member_restarted_without_a_majority_does_not_save_older_data_to_its_rdb_file() {
-    let services = [Service::new(), Service::new(), Service::new()];
+    let services = [ServerFixture::new(), ServerFixture::new(), ServerFixture::new()];
     assert_eq!(services[0].start("").process.terminate(), Some(0));
     let nodes = [0, 1, 2].map(|number| start_member(&services, number, ""));
     wait_for_three_voters(&services[0]);
@@ -412,7 +412,7 @@ fn a_member_restarted_without_a_majority_does_not_save_older_data_to_its_rdb_fil
 
 #[test]
 fn a_standalone_server_grows_into_a_three_node_cluster_and_keeps_its_data() {
-    let services = [Service::new(), Service::new(), Service::new()];
+    let services = [ServerFixture::new(), ServerFixture::new(), ServerFixture::new()];
     services[0].write_increments(3);
     assert_eq!(services[0].start("--appendonly yes").process.terminate(), Some(0));
 

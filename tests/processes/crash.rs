@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::Cluster;
 use crate::patience::{check_time, measured};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 const CLIENTS: usize = 4;
 /// The number of warm-up writes, which is enough for the load to include every kind of write.
@@ -17,7 +17,7 @@ const RESUME_MAX: Duration = Duration::from_secs(5);
 /// killed nodes must catch up after a restart.
 fn killed_under_load(nodes: usize, choose: fn(leader: usize, followers: &[usize]) -> Vec<usize>) {
     let mut cluster = Cluster::of(nodes);
-    let load = Load::judged(&cluster, CLIENTS);
+    let load = WriteLoad::judged(&cluster, CLIENTS);
     load.go_on(WARM);
     let victims = choose(cluster.leader(), &cluster.followers());
     let killed = Instant::now();
@@ -39,7 +39,7 @@ fn killed_under_load(nodes: usize, choose: fn(leader: usize, followers: &[usize]
 fn all_killed_at_once(nodes: usize) {
     let mut cluster = Cluster::of(nodes);
     let everybody: Vec<_> = (0..nodes).collect();
-    let load = Load::judged(&cluster, CLIENTS);
+    let load = WriteLoad::judged(&cluster, CLIENTS);
     for _ in 0..2 {
         load.go_on(WARM);
         cluster.kill(&everybody);

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, say, until};
 use crate::process::NodeConfig;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// Starts a node that must refuse to start, and returns its log output.
 fn refused(mut recipe: NodeConfig, log: &str) -> String {
@@ -23,7 +23,7 @@ fn refused(mut recipe: NodeConfig, log: &str) -> String {
 #[test]
 fn a_second_process_on_a_directory_is_refused_and_harms_nothing() {
     let mut cluster = Cluster::of(3);
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     load.go_on(20);
     for node in cluster.running() {
         let mut second = cluster.recipe(node).clone();

@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::patience::{LONG, check_time, measured, say, until};
 use crate::process::NodeConfig;
 use crate::strace::{Strace, is_permitted};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// Writes between two kills.
 const WARM: usize = 400;
@@ -35,7 +35,7 @@ fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
 fn nodes_on_disk_lose_nothing_when_all_are_killed_again_and_again() {
     let mut cluster = Cluster::with_flags(3, ON_DISK);
     let everybody: Vec<_> = (0..3).collect();
-    let load = Load::judged(&cluster, 4);
+    let load = WriteLoad::judged(&cluster, 4);
     for round in 0..3 {
         load.go_on(WARM);
         until("a node has flushed", LONG, || match flushes(&cluster, 0) {
@@ -56,7 +56,7 @@ fn nodes_on_disk_lose_nothing_when_all_are_killed_again_and_again() {
 
 /// Keeps node `away` down until it can only catch up from a snapshot, which the leader's engine
 /// must create.
-fn helped_by_a_snapshot(cluster: &mut Cluster, away: usize, load: &Load) {
+fn helped_by_a_snapshot(cluster: &mut Cluster, away: usize, load: &WriteLoad) {
     let have = cluster.status(away).unwrap().number("/log/last");
     cluster.kill(&[away]);
     until("the logs no longer reach back to the dead", LIMIT, || {
@@ -104,7 +104,7 @@ fn memory_and_disk_members_catch_up_from_each_others_snapshots() {
     cluster.add_with_flags(JoinMode::Join, ON_DISK);
     cluster.add_with_flags(JoinMode::Join, ON_DISK);
     cluster.wait_for_voters(3);
-    let load = Load::judged(&cluster, 3);
+    let load = WriteLoad::judged(&cluster, 3);
     load.go_on(100);
     transfer(&cluster, 0);
     helped_by_a_snapshot(&mut cluster, 1, &load);

@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::patience::{LONG, check_time, measured};
 use crate::seed::Random;
 use crate::strace::{LOG_WRITER, Strace, is_permitted};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 use crate::{http, tool};
 
 const CLIENTS: usize = 4;
@@ -48,7 +48,7 @@ fn a_lone_node_whose_fsync_fails_stops_and_has_every_acknowledged_write_when_it_
     }
     let mut cluster = Cluster::of(1);
     let mut random = Random::new(cluster.seed());
-    let load = Load::judged(&cluster, CLIENTS);
+    let load = WriteLoad::judged(&cluster, CLIENTS);
     for _ in 0..4 {
         load.go_on(WARM);
         fail_syncs(&mut cluster, 0, 1 + random.below(30));
@@ -66,7 +66,7 @@ fn the_other_members_keep_serving_when_a_members_fsync_fails() {
     }
     let mut cluster = Cluster::of(3);
     let mut random = Random::new(cluster.seed());
-    let load = Load::judged(&cluster, CLIENTS);
+    let load = WriteLoad::judged(&cluster, CLIENTS);
     for victim in [cluster.leader(), cluster.followers()[0]] {
         load.go_on(WARM);
         fail_syncs(&mut cluster, victim, 1 + random.below(30));

@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http;
 use crate::patience::{LONG, until};
 use crate::quorate::{done, json, refused, run};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
@@ -28,7 +28,7 @@ fn all_three_machines_are_replaced_one_by_one_under_writes() {
         let policy = ["--voters", "3", "--replace-after", "2s", "--forget-after", "4s"];
         done(&[&["member", "policy", "--addr", cluster.addr(1)], &policy[..]].concat());
         let new = ZONES.map(|zone| cluster.plan(&["--zone", zone]));
-        let load = Load::start(&cluster, 2);
+        let load = WriteLoad::start(&cluster, 2);
         for (old, new) in new.into_iter().enumerate() {
             load.go_on(30);
             cluster.kill(&[old]);

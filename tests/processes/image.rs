@@ -33,7 +33,7 @@ const SHUT_DOWN: &[&str] = &["xfs_io", "-x", "-c", "shutdown"];
 const JOURNALLED: &str = "loop,data=journal";
 
 /// The disk images. Field order matters: the namespace must be dropped before the images.
-pub(crate) struct Images {
+pub(crate) struct DiskImages {
     keeper: NamespaceHolder,
     /// The first `journalled` disks use full data journalling.
     journalled: usize,
@@ -71,7 +71,7 @@ impl NamespaceHolder {
     }
 }
 
-impl Images {
+impl DiskImages {
     /// Formats and mounts `count` disks, of which `journalled` use full data journalling. Prints
     /// the reason and returns `None` if mounting fails or the command prefix `wrapper` does not
     /// work.

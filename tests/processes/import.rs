@@ -24,12 +24,12 @@ use crate::patience::{LONG, until};
 use crate::quorate;
 
 /// A running `quorate import` process.
-pub(crate) struct Import {
+pub(crate) struct ImportProcess {
     child: Child,
     log: PathBuf,
 }
 
-impl Import {
+impl ImportProcess {
     pub(crate) fn through(cluster: &Cluster, node: usize, args: &[&str]) -> Self {
         Self::at(cluster, cluster.addr(node), args)
     }
@@ -93,7 +93,7 @@ impl Import {
 }
 
 /// Kills the import with SIGKILL.
-impl Drop for Import {
+impl Drop for ImportProcess {
     fn drop(&mut self) {
         // The process has usually exited already.
         drop(self.child.kill());

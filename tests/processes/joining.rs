@@ -8,12 +8,12 @@ use crate::http;
 use crate::patience::{LONG, measured};
 use crate::quorate::binary;
 use crate::tool;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 #[test]
 fn a_fourth_node_joins_under_load_and_gets_a_vote() {
     let mut cluster = Cluster::of(3);
-    let load = Load::judged(&cluster, 4);
+    let load = WriteLoad::judged(&cluster, 4);
     load.go_on(100);
     let asked = Instant::now();
     cluster.add(JoinMode::Join);

@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, say, until};
 use crate::quorate::json;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 const REMOVED: &str = "removed from the cluster";
 
@@ -30,7 +30,7 @@ fn assert_ends_with_an_explanation(cluster: &mut Cluster, node: usize) {
 #[test]
 fn a_removed_follower_exits_with_an_explanation_and_exits_again_when_restarted() {
     let mut cluster = Cluster::of(4);
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     load.go_on(20);
     let [through, gone, ..] = cluster.followers()[..] else { panic!("three followers") };
     remove(&cluster, through, gone);
@@ -53,7 +53,7 @@ fn a_removed_follower_exits_with_an_explanation_and_exits_again_when_restarted()
 #[test]
 fn the_name_of_a_removed_node_cannot_be_reused() {
     let mut cluster = Cluster::of(3);
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     load.go_on(20);
     let [through, gone] = cluster.followers()[..] else { panic!("two followers") };
     remove(&cluster, through, gone);
@@ -88,7 +88,7 @@ fn the_name_of_a_removed_node_cannot_be_reused() {
 #[test]
 fn a_removed_leader_transfers_leadership_and_stops_while_the_others_continue() {
     let mut cluster = Cluster::of(3);
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     load.go_on(20);
     let leader = cluster.leader();
     remove(&cluster, leader, leader);

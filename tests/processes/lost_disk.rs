@@ -8,7 +8,7 @@ use crate::client::Outcome;
 use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::patience::{LONG, until};
 use crate::quorate::{done, refused, run};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// Bootstraps three members, each with `flags`.
 fn bootstrapped(flags: &[&str]) -> Cluster {
@@ -53,7 +53,7 @@ fn votes_as(cluster: &Cluster, node: usize, number: u64) {
 fn one_command_replaces_a_member_with_an_empty_node_of_the_same_name() {
     for flags in ENGINES {
         let mut cluster = bootstrapped(flags);
-        let load = Load::start(&cluster, 2);
+        let load = WriteLoad::start(&cluster, 2);
         load.go_on(30);
         let lost = lose_disk(&mut cluster, 2);
         cluster.restart(2);

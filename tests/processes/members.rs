@@ -12,12 +12,12 @@ use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::http;
 use crate::patience::{LONG, say, until};
 use crate::quorate::{binary, done, json, refused};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// The lines of an event stream, which a background thread reads.
-struct Events(mpsc::Receiver<String>);
+struct EventStream(mpsc::Receiver<String>);
 
-impl Events {
+impl EventStream {
     fn of(addr: &str, after: Option<&str>) -> Self {
         let mut stream = TcpStream::connect(addr).unwrap();
         let last = after.map_or_else(String::new, |id| format!("Last-Event-ID: {id}\r\n"));
@@ -86,7 +86,7 @@ fn adding_promoting_demoting_and_removing_members_emits_events() {
     let node = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(node, "listening on");
     let (new, through) = (cluster.addr(node).to_owned(), cluster.addr(1).to_owned());
-    let events = Events::of(cluster.addr(2), None);
+    let events = EventStream::of(cluster.addr(2), None);
     let to = ["--addr", through.as_str()];
 
     assert!(
@@ -108,7 +108,7 @@ fn adding_promoting_demoting_and_removing_members_emits_events() {
     done(&[&["member", "demote", "n4"], &to[..]].concat());
     assert_eq!(member(&through, "n4")["voter"], false);
     // A reader that reconnects receives the events that it has missed.
-    let again = Events::of(cluster.addr(2), Some(&id));
+    let again = EventStream::of(cluster.addr(2), Some(&id));
     again.wait_for("member-demoted", "n4");
 
     // The leader can also be demoted. It transfers leadership first.
@@ -141,11 +141,11 @@ fn adding_promoting_demoting_and_removing_members_emits_events() {
 #[test]
 fn a_dead_member_is_pointed_out_and_replaced_in_one_step_under_load() {
     let mut cluster = Cluster::of(3);
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     load.go_on(50);
     let [through, dead] = cluster.followers()[..] else { panic!("two followers") };
     let (addr, name) = (cluster.addr(through).to_owned(), cluster.recipe(dead).name.clone());
-    let events = Events::of(&addr, None);
+    let events = EventStream::of(&addr, None);
     cluster.kill(&[dead]);
     let (_, told) = events.wait_for("member-silent", &name);
     let command = format!("quorate member replace {name} HOST:PORT");
@@ -201,7 +201,7 @@ fn a_leader_that_is_replaced_hands_over_to_the_others_first() {
 #[test]
 fn a_member_moves_to_the_other_engine_by_being_replaced() {
     let mut cluster = Cluster::with_flags(3, &["--engine", "memory"]);
-    let load = Load::judged(&cluster, 2);
+    let load = WriteLoad::judged(&cluster, 2);
     load.go_on(50);
     let mut old = cluster.followers()[0];
     for flags in [ON_DISK, &["--engine", "memory"]] {

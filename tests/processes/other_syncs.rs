@@ -15,7 +15,7 @@ use crate::strace::{
     COMPACTER, FLUSHER, IDENTITY_WRITER, LOG_KEEPER, SNAPSHOT_MAKER, SNAPSHOT_RECEIVER, Strace,
     is_permitted,
 };
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 const CLIENTS: usize = 4;
 const WARM: usize = 60;
@@ -90,7 +90,7 @@ fn ends_and_says_why(cluster: &mut Cluster, node: usize) {
 #[track_caller]
 fn dies_of_a_sync_and_comes_back(
     cluster: &mut Cluster,
-    load: &Load,
+    load: &WriteLoad,
     victim: usize,
     thread: &str,
     nth: usize,
@@ -117,7 +117,7 @@ fn a_node_that_cannot_sync_the_logs_files_stops_and_has_every_acknowledged_write
     for nodes in [1, 3] {
         let mut cluster = Cluster::of(nodes);
         let mut random = Random::new(cluster.seed());
-        let load = Load::judged(&cluster, CLIENTS);
+        let load = WriteLoad::judged(&cluster, CLIENTS);
         for round in 0..2 {
             load.go_on(WARM);
             let victim = match round {
@@ -140,7 +140,7 @@ fn a_failed_snapshot_sync_loses_no_data_and_does_not_truncate_the_log() {
     let flags = [SMALL_SNAPSHOTS, &["--engine", "memory"]].concat();
     let mut cluster = Cluster::with_flags(1, &flags);
     let mut random = Random::new(cluster.seed());
-    let load = Load::judged(&cluster, CLIENTS);
+    let load = WriteLoad::judged(&cluster, CLIENTS);
     load.go_on(WARM);
     // Fail the sync of the file, of the directory after the rename, or of the directory after older
     // snapshots are removed.
@@ -198,7 +198,7 @@ fn snapshot_files(cluster: &Cluster, node: usize) -> usize {
 
 fn refused_and_taken(flags: &[&str]) {
     let mut cluster = Cluster::with_flags(3, flags);
-    let load = Load::judged(&cluster, CLIENTS);
+    let load = WriteLoad::judged(&cluster, CLIENTS);
     load.go_on(WARM);
     let away = cluster.followers()[0];
     let have = cluster.status(away).unwrap().number("/log/last");
@@ -280,7 +280,7 @@ fn a_node_whose_engine_cannot_sync_stops_and_has_every_acknowledged_write_when_i
     for nodes in [1, 3] {
         let mut cluster = Cluster::with_flags(nodes, ON_DISK);
         let mut random = Random::new(cluster.seed());
-        let load = Load::judged(&cluster, CLIENTS);
+        let load = WriteLoad::judged(&cluster, CLIENTS);
         for thread in [FLUSHER, COMPACTER] {
             load.go_on(WARM);
             let victim = cluster.running()[random.below(nodes)];
@@ -385,7 +385,7 @@ fn reads_stay_prompt_while_syncs_are_slow(flags: &[&str], threads: &[SyncDelay])
         }
         pipe.query::<()>(&mut link).unwrap();
     }
-    let load = Load::judged(&cluster, CLIENTS);
+    let load = WriteLoad::judged(&cluster, CLIENTS);
     for &SyncDelay { thread, by, syncs, read_max } in threads {
         let slow = |process| Strace::slow_syncs(process, thread, by);
         let strace = attached(&mut cluster, 0, thread, slow);

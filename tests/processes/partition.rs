@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::cluster::Cluster;
 use crate::patience::measured;
 use crate::wire::{LinkRule, VirtualNet};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 const NODES: usize = 3;
 const CLIENTS: usize = 4;
@@ -32,7 +32,7 @@ fn cut_the_leader(
     wire: &mut VirtualNet,
     cut: fn(&mut VirtualNet, usize, usize, LinkRule),
 ) {
-    let load = Load::judged(cluster, CLIENTS);
+    let load = WriteLoad::judged(cluster, CLIENTS);
     load.go_on(WARM);
     for _ in 0..2 {
         let (leader, followers) = (cluster.leader(), cluster.followers());
@@ -75,7 +75,7 @@ fn a_leader_that_cannot_send_packets_is_replaced() {
 fn a_follower_cut_off_in_one_direction_does_not_depose_the_leader() {
     on_a_wire(|cluster, wire| {
         let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
-        let load = Load::judged(cluster, CLIENTS);
+        let load = WriteLoad::judged(cluster, CLIENTS);
         for (from, to) in [(leader, follower), (follower, leader)] {
             wire.set(from, to, LinkRule::CUT);
             load.go_on(2 * WARM);
@@ -93,7 +93,7 @@ fn packet_delay_and_loss_only_slow_the_cluster_down() {
     on_a_wire(|cluster, wire| {
         wire.set_all(LinkRule { delay_ms: 15, jitter_ms: 30, loss_percent: 3 });
         let started = Instant::now();
-        let load = Load::judged(cluster, CLIENTS);
+        let load = WriteLoad::judged(cluster, CLIENTS);
         load.go_on(3 * WARM);
         let took = started.elapsed();
         measured(&format!("{} writes over bad wires", 3 * WARM), &took);

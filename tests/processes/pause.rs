@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::http;
 use crate::patience::{LONG, check_time, measured, say, until};
 use crate::sessions::Sessions;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// The time limit for a rejection. A node waits 3 s for a leader before it rejects a request, and
 /// the rest is a margin for a busy machine.
@@ -64,7 +64,7 @@ fn assert_serves_stale_reads(cluster: &Cluster, node: usize) {
 #[test]
 fn a_leader_without_a_majority_rejects_requests_in_bounded_time_and_later_recovers() {
     let mut cluster = Cluster::of(3);
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     load.go_on(20);
     let ledger_before = load.stop();
     let sessions = Sessions::on(&cluster);

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use crate::client::NodeClient;
 use crate::cluster::{Cluster, JoinMode, SHARDS};
-use crate::image::Images;
+use crate::image::DiskImages;
 use crate::patience::{measured, say};
 use crate::seed::Random;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 const NODES: usize = 3;
 const EVERYBODY: [usize; NODES] = [0, 1, 2];
@@ -34,7 +34,7 @@ const SMALL_SNAPSHOTS: &[&str] = &["--snapshot-log-size", "64kb"];
 /// Field order matters: the nodes must stop before their disks are unmounted.
 struct Fixture {
     cluster: Cluster,
-    images: Images,
+    images: DiskImages,
     random: Random,
 }
 
@@ -43,7 +43,7 @@ impl Fixture {
     /// prefix `wrapper`. `journalled` of the disks use full data journalling.
     #[track_caller]
     fn started_by(wrapper: &[&str], journalled: usize, flags: &[&str]) -> Option<Self> {
-        let images = Images::mounted(NODES, journalled, wrapper)?;
+        let images = DiskImages::mounted(NODES, journalled, wrapper)?;
         let mut cluster = Cluster::empty(flags);
         say(&format!("again: {}", cluster.again()));
         let mut random = Random::new(cluster.seed());
@@ -65,7 +65,7 @@ impl Fixture {
         Some(Self { cluster, images, random })
     }
 
-    fn go_on_until_a_random_moment(&mut self, load: &Load) {
+    fn go_on_until_a_random_moment(&mut self, load: &WriteLoad) {
         load.go_on(WRITES_MIN + self.random.below(EXTRA_WRITES_MAX));
     }
 
@@ -87,7 +87,7 @@ impl Fixture {
 
     /// Cuts the power of `nodes` at a random moment under load, and then restores it.
     #[track_caller]
-    fn lose_power(&mut self, nodes: &[usize], load: &Load) {
+    fn lose_power(&mut self, nodes: &[usize], load: &WriteLoad) {
         let leader = self.cluster.leader();
         self.cluster.tell(leader, &["SET", "heavy", &"heavy".repeat(HEAVY_BYTES / 5)]);
         self.go_on_until_a_random_moment(load);
@@ -126,7 +126,7 @@ fn survives(flags: &[&str], rounds_max: usize) {
     let started = Instant::now();
     // The simulator's clients mix slots and expect a single order across all keys, so they cannot
     // run with shards.
-    let start = if world.cluster.has_shards() { Load::start } else { Load::judged };
+    let start = if world.cluster.has_shards() { WriteLoad::start } else { WriteLoad::judged };
     let load = start(&world.cluster, CLIENTS);
     let mut rounds = 0;
     while rounds < rounds_max && started.elapsed() < TIME_MAX {
@@ -155,7 +155,7 @@ fn nodes_whose_fsync_lies_lose_acknowledged_writes_when_all_lose_power_at_once()
     let Some(mut world) = Fixture::started_by(&["eatmydata"], NODES, &[]) else { return };
     // Persist the cluster membership, so that only later writes can be lost.
     EVERYBODY.iter().for_each(|&node| world.images.sync(node));
-    let load = Load::start(&world.cluster, CLIENTS);
+    let load = WriteLoad::start(&world.cluster, CLIENTS);
     world.go_on_until_a_random_moment(&load);
     world.cut_power(&EVERYBODY);
     // Stop the clients, which would otherwise notice the lost writes and panic.

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::cluster::Cluster;
 use crate::patience::{LONG, measured, say, until};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// Restarts every node in turn, the leader last, so that leadership really is handed over.
 fn rolling_restart(nodes: usize) {
     let mut cluster = Cluster::of(nodes);
-    let load = Load::start(&cluster, 4);
+    let load = WriteLoad::start(&cluster, 4);
     load.go_on(50);
     let mut order = cluster.followers();
     order.push(cluster.leader());

@@ -9,7 +9,7 @@ use self::slow_link::SlowLink;
 use crate::cluster::Cluster;
 use crate::patience::{measured, say, until};
 use crate::quorate;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// The log retains 1,024 entries before a snapshot, and writing that many sequentially is slow.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_secs(90);
 #[test]
 fn a_follower_that_was_away_for_long_catches_up_by_a_snapshot_under_load() {
     let mut cluster = Cluster::with_flags(3, &["--snapshot-log-size", "16kb"]);
-    let load = Load::start(&cluster, 3);
+    let load = WriteLoad::start(&cluster, 3);
     load.go_on(20);
     let follower = cluster.followers()[0];
     let have = cluster.status(follower).unwrap().number("/log/last");

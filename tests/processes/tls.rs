@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
 use crate::quorate::binary;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 use crate::{audit, tool};
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -167,7 +167,7 @@ fn thousands_of_clients_that_reconnect_at_once_cause_no_election() {
     let flags = ["--tls", "allow", "--tls-cert", &certificate, "--tls-key", &key];
     // The default limit is 10,000, and the test opens other connections besides `clients`.
     let cluster = Cluster::with_flags(3, &[&flags[..], &["--max-connections", "20000"]].concat());
-    let load = Load::start(&cluster, 3);
+    let load = WriteLoad::start(&cluster, 3);
     load.go_on(30);
     let (leader, term) = {
         let leader = cluster.leader();

@@ -24,9 +24,9 @@ const OUTSIDE: &str = "192.0.2.254:7403";
 const INSIDE: &str = "10.0.0.3:7400";
 
 /// A network namespace that lives as long as its process does.
-struct Network(Child);
+struct NetNamespace(Child);
 
-impl Network {
+impl NetNamespace {
     fn new() -> Self {
         let mut child = Command::new("unshare")
             .args(["--net", "sh", "-c", "ip link set lo up && echo up && exec cat"])
@@ -55,7 +55,7 @@ impl Network {
     }
 }
 
-impl Drop for Network {
+impl Drop for NetNamespace {
     fn drop(&mut self) {
         // The process may have exited already. The namespace disappears with it.
         drop(self.0.kill());
@@ -64,15 +64,19 @@ impl Drop for Network {
 }
 
 /// The namespaces of the public network, the router, and the private network behind the router.
-struct Networks {
-    world: Network,
-    router: Network,
-    home: Network,
+struct NatTopology {
+    world: NetNamespace,
+    router: NetNamespace,
+    home: NetNamespace,
 }
 
-impl Networks {
+impl NatTopology {
     fn new() -> Self {
-        let it = Self { world: Network::new(), router: Network::new(), home: Network::new() };
+        let it = Self {
+            world: NetNamespace::new(),
+            router: NetNamespace::new(),
+            home: NetNamespace::new(),
+        };
         let (world, router) = (it.world.0.id(), it.router.0.id());
         it.home.run(&format!(
             "ip link add uplink type veth peer name inner netns {router}
@@ -147,7 +151,7 @@ fn a_node_behind_nat_can_become_leader_and_rejoin_at_another_forwarded_port() {
     if !permitted() {
         return;
     }
-    let networks = Networks::new();
+    let networks = NatTopology::new();
     networks.run(|| {
         let mut cluster = Cluster::empty(&["--insecure"]);
         for (entrance, addr) in

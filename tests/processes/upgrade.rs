@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::cluster::{Cluster, JoinMode, SHARDS};
 use crate::patience::{LONG, until};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// The newest format that the binary supports unless a test overrides its formats.
 const CURRENT: u64 = quorate_node::FORMATS.highest;
@@ -81,7 +81,7 @@ fn each_shard_upgrades_its_format_version_after_the_root_group() {
 /// Upgrades three nodes to the next format under load, with one rollback along the way.
 #[track_caller]
 fn upgrade(cluster: &mut Cluster) {
-    let load = Load::start(cluster, 3);
+    let load = WriteLoad::start(cluster, 3);
     load.go_on(30);
     for node in [0, 1] {
         knows(cluster, node, 1..=NEXT);

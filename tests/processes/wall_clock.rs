@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, check_time, measured, until};
 use crate::quorate::{done, json, run};
 use crate::tool;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// The TTL in seconds of a key that must survive every clock jump.
 const LONG_TTL_S: u64 = 3600;
@@ -175,7 +175,7 @@ impl SkewedCluster {
 fn a_wall_clock_that_jumps_by_hours_neither_expires_keys_nor_brings_them_back() {
     let Some(library) = library() else { return };
     let world = SkewedCluster::of_three(&library);
-    let load = Load::judged(&world.cluster, 3);
+    let load = WriteLoad::judged(&world.cluster, 3);
     load.go_on(40);
     for ahead in [5 * HOURS, -5 * HOURS] {
         let leader = world.cluster.leader();
@@ -207,7 +207,7 @@ fn a_wall_clock_that_jumps_by_hours_neither_expires_keys_nor_brings_them_back() 
 fn a_node_restarted_with_a_wrong_clock_does_not_lead_and_loses_nothing() {
     let Some(library) = library() else { return };
     let mut world = SkewedCluster::of_three(&library);
-    let load = Load::judged(&world.cluster, 3);
+    let load = WriteLoad::judged(&world.cluster, 3);
     for ahead in [24 * HOURS, -24 * HOURS] {
         let leader = world.cluster.leader();
         load.go_on(40);
@@ -230,7 +230,7 @@ fn a_node_restarted_with_a_wrong_clock_does_not_lead_and_loses_nothing() {
 fn clocks_that_drift_apart_change_no_time_to_live() {
     let Some(library) = library() else { return };
     let world = SkewedCluster::of_three(&library);
-    let load = Load::judged(&world.cluster, 3);
+    let load = WriteLoad::judged(&world.cluster, 3);
     let started = Instant::now();
     let (leader, follower) = (world.cluster.leader(), world.cluster.followers()[0]);
     // One clock runs at 1.5 times normal speed and another at half speed, until they are 3 seconds

@@ -75,18 +75,18 @@ struct Ack {
     done: Instant,
 }
 
-type Timeline = Arc<Mutex<Vec<Ack>>>;
+type AckLog = Arc<Mutex<Vec<Ack>>>;
 
 /// A set of running clients that write to the cluster.
-pub(crate) struct Load {
+pub(crate) struct WriteLoad {
     stop: Arc<AtomicBool>,
-    timeline: Timeline,
+    timeline: AckLog,
     clients: Vec<JoinHandle<WriteLog>>,
     /// The simulator's clients, on keys of their own.
     sessions: Option<Sessions>,
 }
 
-impl Load {
+impl WriteLoad {
     /// Like [`Self::start`], but also runs the simulator's clients, whose history is checked at the
     /// end.
     pub(crate) fn judged(cluster: &Cluster, clients: usize) -> Self {
@@ -98,7 +98,7 @@ impl Load {
     /// Starts `clients` clients against all current nodes of `cluster`, including stopped nodes.
     pub(crate) fn start(cluster: &Cluster, clients: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let timeline = Timeline::default();
+        let timeline = AckLog::default();
         let start = |number: usize| {
             let client = Client {
                 number,
@@ -194,7 +194,7 @@ impl Load {
     }
 }
 
-impl Drop for Load {
+impl Drop for WriteLoad {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }
@@ -205,7 +205,7 @@ struct Client {
     random: Random,
     links: Vec<NodeClient>,
     ledger: WriteLog,
-    timeline: Timeline,
+    timeline: AckLog,
 }
 
 impl Client {

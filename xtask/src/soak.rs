@@ -8,7 +8,7 @@ use crate::outcome::Outcome;
 
 /// A soak test, which reads its duration from its environment.
 #[derive(Debug)]
-pub(crate) struct Soak {
+pub(crate) struct SoakTest {
     name: &'static str,
     test: &'static str,
     /// Each command-line option, and the environment variable that it sets.
@@ -16,7 +16,7 @@ pub(crate) struct Soak {
 }
 
 /// The soak test that injects many faults in quick succession.
-pub(crate) const TORTURE: Soak = Soak {
+pub(crate) const TORTURE: SoakTest = SoakTest {
     name: "torture",
     test: "torture::clusters_stay_consistent_through_a_long_soak_of_random_faults",
     options: &[
@@ -28,13 +28,13 @@ pub(crate) const TORTURE: Soak = Soak {
 };
 
 /// The soak test that runs a typical application workload.
-pub(crate) const LIFE: Soak = Soak {
+pub(crate) const LIFE: SoakTest = SoakTest {
     name: "life",
     test: "life::a_long_soak_with_a_typical_workload_leaks_no_resources",
     options: &[("--minutes", "QUORATE_LIFE_MINUTES")],
 };
 
-impl Soak {
+impl SoakTest {
     pub(crate) fn run(&self, options: &[&str]) -> Outcome {
         let variables = self.parse(options)?;
         let filter = format!("--ignored --nocapture --exact {}", self.test);

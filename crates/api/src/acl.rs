@@ -17,7 +17,7 @@ mod versioned;
 mod watch_rights;
 
 pub(crate) use denied::full_name;
-pub use denied::{Denied, IN_SCRIPT, MissingPermission};
+pub use denied::{AclDenial, IN_SCRIPT, MissingPermission};
 pub use key_names::ReadableKeys;
 pub use login::{Authenticator, LOGIN_WAIT_MAX, ValidCredential, catch_up_for_login};
 pub use proof::{Caller, Credentials, LogoutReason};

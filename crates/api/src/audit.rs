@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::acl::{Denied, full_name};
+use crate::acl::{AclDenial, full_name};
 use crate::command::Family;
 use crate::versioned::AccessSet;
 use crate::{Answer, Args, CommandId, Error, Reply, Spec};
@@ -172,12 +172,12 @@ impl Record {
     }
 
     /// Creates the record for a denied command, including the denied key or channel.
-    pub fn of_denial(denied: Denied, spec: &Spec, args: Args<'_>) -> Self {
+    pub fn of_denial(denied: AclDenial, spec: &Spec, args: Args<'_>) -> Self {
         let (lacks, at) = match denied {
-            Denied::Command => ("command", None),
-            Denied::Key(at) => ("key", Some(at)),
-            Denied::Channel(at) => ("channel", Some(at)),
-            Denied::AllKeys(_) | Denied::AllData => ("all keys", None),
+            AclDenial::Command => ("command", None),
+            AclDenial::Key(at) => ("key", Some(at)),
+            AclDenial::Channel(at) => ("channel", Some(at)),
+            AclDenial::AllKeys(_) | AclDenial::AllData => ("all keys", None),
         };
         let record = Self::new(Category::Denial, full_name(spec, args));
         record.on(at.map(|at| args.at(at))).with(lacks)
@@ -318,7 +318,7 @@ impl Audit {
     ///
     /// # Errors
     /// The audit queue is full. The request must not be executed, because it could not be recorded.
-    pub fn begin(&self, record: impl FnOnce() -> Record) -> Result<OpenRecord, Error> {
+    pub fn begin(&self, record: impl FnOnce() -> Record) -> Result<PendingRecord, Error> {
         if self.0.as_ref().is_some_and(|sink| !sink.has_space()) {
             let reason = "this node can't write its audit log: check the log's destination, or \
                           use another node";
@@ -328,12 +328,12 @@ impl Audit {
     }
 
     /// Opens the record for a write command, if auditing of writes is enabled.
-    pub fn begin_write(&self, record: impl FnOnce() -> Record) -> OpenRecord {
-        if self.wants_writes() { self.open(record) } else { OpenRecord::default() }
+    pub fn begin_write(&self, record: impl FnOnce() -> Record) -> PendingRecord {
+        if self.wants_writes() { self.open(record) } else { PendingRecord::default() }
     }
 
-    fn open(&self, record: impl FnOnce() -> Record) -> OpenRecord {
-        OpenRecord(self.0.as_ref().map(|sink| Box::new((Arc::clone(sink), record()))))
+    fn open(&self, record: impl FnOnce() -> Record) -> PendingRecord {
+        PendingRecord(self.0.as_ref().map(|sink| Box::new((Arc::clone(sink), record()))))
     }
 }
 
@@ -341,9 +341,9 @@ impl Audit {
 /// `Unknown`, so a client cannot avoid auditing by disconnecting.
 #[derive(Debug, Default)]
 #[must_use]
-pub struct OpenRecord(Option<Box<(Arc<dyn Sink>, Record)>>);
+pub struct PendingRecord(Option<Box<(Arc<dyn Sink>, Record)>>);
 
-impl OpenRecord {
+impl PendingRecord {
     /// Writes the record with the given outcome.
     pub fn end(mut self, outcome: Outcome) {
         self.put(outcome);
@@ -356,7 +356,7 @@ impl OpenRecord {
     }
 }
 
-impl Drop for OpenRecord {
+impl Drop for PendingRecord {
     fn drop(&mut self) {
         self.put(Outcome::Unknown);
     }

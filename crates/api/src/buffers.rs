@@ -34,7 +34,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use self::account::AccountUsage;
-pub use self::account::{Account, Charge, Consumer, FreedBy};
+pub use self::account::{Account, Charge, ReleaseCondition, SharedBufferKind};
 pub use self::output_limits::OutputLimits;
 use self::state::State;
 use crate::Error;
@@ -57,10 +57,10 @@ const FIRST_RESERVATION_BYTES: usize = 2 * 1024 * 1024;
 
 /// The memory that all connections of a node share. A clone refers to the same pool.
 #[derive(Clone, Debug)]
-pub struct Pool(Arc<Shared>);
+pub struct Pool(Arc<PoolInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct PoolInner {
     state: Mutex<State>,
     /// Copies of the state's totals, which connections read without the lock.
     used: AtomicUsize,
@@ -69,8 +69,8 @@ struct Shared {
     unread_messages_limit: AtomicUsize,
     /// The part of the memory limit for data that the data does not use.
     spare: AtomicUsize,
-    /// The account of each [`Consumer`].
-    consumers: [Arc<AccountUsage>; Consumer::ALL.len()],
+    /// The account of each [`SharedBufferKind`].
+    consumers: [Arc<AccountUsage>; SharedBufferKind::ALL.len()],
     /// Wakes the supervisor, which has no timer while memory is plentiful.
     pressure: Notify,
 }
@@ -85,13 +85,13 @@ impl Pool {
     /// Creates a pool of `limit` bytes.
     pub fn with_limit(limit: usize) -> Self {
         let state = State::new(limit);
-        Self(Arc::new(Shared {
+        Self(Arc::new(PoolInner {
             used: AtomicUsize::new(0),
             limit: AtomicUsize::new(limit),
             is_over_limit: AtomicBool::new(false),
             unread_messages_limit: AtomicUsize::new(state.unread_messages_limit()),
             spare: AtomicUsize::new(0),
-            consumers: Consumer::ALL.map(|it| Arc::new(AccountUsage::internal(Some(it)))),
+            consumers: SharedBufferKind::ALL.map(|it| Arc::new(AccountUsage::internal(Some(it)))),
             pressure: Notify::new(),
             state: Mutex::new(state),
         }))
@@ -166,7 +166,7 @@ impl Pool {
 
     /// Returns the consumers that have [noted a refusal](Account::note_refusal) since the last
     /// call.
-    pub fn take_refusals(&self) -> Vec<Consumer> {
+    pub fn take_refusals(&self) -> Vec<SharedBufferKind> {
         let refusing = self.0.consumers.iter().filter(|it| it.has_refused.swap(false, Relaxed));
         refusing.filter_map(|it| it.consumer).collect()
     }

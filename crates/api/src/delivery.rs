@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 pub use self::popped::{BlockingPop, PoppedElements, is_return};
 use crate::acl::AclVersion;
-use crate::buffers::{Charge, Consumer, Pool};
+use crate::buffers::{Charge, Pool, SharedBufferKind};
 use crate::retry::{RequestKind, RetryPolicy};
 use crate::{Answer, Call, Error, ErrorCode, OwnedCall, Reply, Session};
 
@@ -89,7 +89,7 @@ impl UndeliveredPops {
     #[must_use]
     pub fn charge(&self, pool: &Pool) -> Charge {
         let bytes = self.popped.iter().map(PoppedElements::bytes).sum();
-        pool.account_of(Consumer::UndeliveredElements).charge(bytes)
+        pool.account_of(SharedBufferKind::UndeliveredElements).charge(bytes)
     }
 
     /// Cancels the outstanding pop, waits for its outcome, and returns all popped elements to their

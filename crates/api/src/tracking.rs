@@ -19,7 +19,7 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use crate::Error;
-use crate::buffers::{Charge, Consumer, Pool};
+use crate::buffers::{Charge, Pool, SharedBufferKind};
 
 /// The default maximum number of tracked keys per node (`tracking-table-max-keys`).
 pub const TRACKED_KEYS_DEFAULT: usize = 1_000_000;
@@ -104,7 +104,7 @@ impl Invalidations {
     /// Creates an empty queue whose size counts in `pool`.
     #[must_use]
     pub fn new(pool: &Pool) -> Self {
-        let charge = RefCell::new(pool.account_of(Consumer::Invalidations).charge(0));
+        let charge = RefCell::new(pool.account_of(SharedBufferKind::Invalidations).charge(0));
         Self { state: RefCell::default(), charge }
     }
 

@@ -77,23 +77,23 @@ type Observers = BTreeMap<u64, Box<dyn Observer>>;
 
 /// The observers of one node. All front-ends and replicas of the node have a clone.
 #[derive(Clone, Default)]
-pub struct Tap(Arc<Shared>);
+pub struct TrafficTap(Arc<TapInner>);
 
 #[derive(Default)]
-struct Shared {
+struct TapInner {
     is_active: AtomicBool,
     observers: Mutex<Observers>,
     /// The blocked multi-key command of each connection.
     blocked: Mutex<BTreeMap<u64, BlockedCommand>>,
 }
 
-impl fmt::Debug for Tap {
+impl fmt::Debug for TrafficTap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Tap").field(&self.is_active()).finish()
     }
 }
 
-impl Tap {
+impl TrafficTap {
     /// Returns true if there is an observer.
     #[inline]
     pub fn is_active(&self) -> bool {
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_traffic_observer_counts_an_earlier_blpop_only_if_it_is_still_blocked_at_detach() {
-        let tap = Tap::default();
+        let tap = TrafficTap::default();
         let call = crate::OwnedCall::new(["BLPOP", "high", "low", "0"]).unwrap();
         let guard = tap.remember_blocked(Origin::default(), call);
         assert!(tap.attach(1, Counter(0)) && tap.attach(2, Counter(0)));
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn the_traffic_tap_limits_its_observers_and_is_inactive_once_all_detach() {
-        let tap = Tap::default();
+        let tap = TrafficTap::default();
         let attached = Vec::from_iter((0..9).filter(|id| tap.attach(*id, Counter(0))));
         assert_eq!(attached.len(), OBSERVERS_MAX);
         tap.report(ObservedAccess::Transaction(Origin::default(), &Transaction::default()));

@@ -25,7 +25,7 @@ use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, Env, ServeError, Server};
 use quorate_api::Api;
 use quorate_api::versioned::first;
-use quorate_backup::{Plan, SchedulerHandle};
+use quorate_backup::{ScheduleConfig, SchedulerHandle};
 use quorate_client::progress;
 use tokio::sync::mpsc;
 
@@ -33,9 +33,9 @@ use self::keeper::{RunningNode, SettingSources, SettingsTask};
 use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::{FOR_TOOLS, SERVE};
-use crate::settings::cluster_wide::ClusterWide;
+use crate::settings::cluster_wide::ClusterSettingUpdates;
 use crate::settings::layers::{Layer, Layers};
-use crate::settings::stored::Stored;
+use crate::settings::stored::StoredSettings;
 use crate::settings::{REQUIREPASS, Settings, file, path};
 use crate::stop::ShutdownFlag;
 use crate::{private, stop};
@@ -87,7 +87,7 @@ pub(crate) fn run_in(
 ) -> Result<(), Failure> {
     let base = layers(flags.clone(), |name| std::env::var_os(name))?;
     let dir = Settings::check(&base)?.server.node.data_dir;
-    let (on_disk, cluster_wide) = (Stored::read(&dir)?, ClusterWide::read(&dir)?);
+    let (on_disk, cluster_wide) = (StoredSettings::read(&dir)?, ClusterSettingUpdates::read(&dir)?);
     let (stored, mut warnings) = on_disk.still_holding(&base);
     let layers = stored.over(&base);
     warnings.extend(layers.warnings());
@@ -189,7 +189,7 @@ async fn serve(
     mut config: quorate::ServerConfig,
     (tls, members): (Option<Tls>, Option<(MemberFiles, Renewal)>),
     audit: Option<AuditLog>,
-    (sources, refilter, plan): (SettingSources, logging::SetFilterFn, Option<Plan>),
+    (sources, refilter, plan): (SettingSources, logging::SetFilterFn, Option<ScheduleConfig>),
     stop: ShutdownFlag,
     hooks: Option<&dyn NodeHooks>,
 ) -> Result<(), Failure> {

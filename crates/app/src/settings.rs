@@ -27,7 +27,7 @@ use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Secret, ServerConfig};
 use quorate_api::duration::{self, SECOND};
 use quorate_api::size;
-use quorate_backup::Plan;
+use quorate_backup::ScheduleConfig;
 use quorate_env::real::memory;
 use quorate_node::config::set_live_settings;
 use quorate_node::shards::NodeShardingRole;
@@ -36,7 +36,7 @@ use tracing_subscriber::EnvFilter;
 use crate::commands::backup;
 use crate::failure::Failure;
 use crate::flags::SERVE;
-use crate::serve::logging::{Format, Logging};
+use crate::serve::logging::{Format, LoggingConfig};
 use crate::settings::layers::{Layers, items, truth};
 use crate::settings::listeners::Addresses;
 
@@ -52,9 +52,9 @@ pub(crate) struct Settings {
     /// The settings of the audit log.
     pub(crate) audit: Option<AuditLog>,
     /// The scheduled backups.
-    pub(crate) backups: Option<Plan>,
+    pub(crate) backups: Option<ScheduleConfig>,
     /// The settings of the log.
-    pub(crate) logging: Logging,
+    pub(crate) logging: LoggingConfig,
     /// The node stops at the end of standard input.
     pub(crate) stop_on_eof: bool,
 }
@@ -131,7 +131,7 @@ impl Settings {
             server.node.keep_on_disk(cache_bytes);
         }
         set_live_settings(&mut server.node, live::of_node(layers)?);
-        let logging = Logging {
+        let logging = LoggingConfig {
             filter: live::log_filter(layers)?,
             format: layers
                 .parse("log-format", |text| choice(text, Format::NAMES))?
@@ -140,7 +140,7 @@ impl Settings {
         let members = tls::of_members(layers)?;
         let audit = audit::of_node(layers)?;
         let backups = backup::plan::of_node(layers)?;
-        server.node.backups = backups.as_ref().map(Plan::schedule);
+        server.node.backups = backups.as_ref().map(ScheduleConfig::schedule);
         let stop_on_eof = layers.is_on("stop-on-eof")?;
         Ok(Self { server, tls, members, audit, backups, logging, stop_on_eof })
     }

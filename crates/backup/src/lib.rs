@@ -20,4 +20,4 @@ pub use encryption::{EncryptWriter, EncryptedDestination, Keys};
 pub use name::{Name, all_backups_among, backups_among};
 pub use retention::Retention;
 pub use schedule::second_writer::check as check_single_writer;
-pub use schedule::{Plan, SchedulerHandle};
+pub use schedule::{ScheduleConfig, SchedulerHandle};

@@ -19,7 +19,7 @@ pub use self::credentials::RoleSource;
 use self::exchange::{Request, text_of};
 pub use self::options::{EnvLookup, Options};
 pub use self::settings::{AddressingStyle, Encryption, Location, Settings, endpoint, region};
-use self::transfer::{Download, Multipart, ObjectUpload};
+use self::transfer::{Download, MultipartUpload, ObjectUpload};
 use crate::destination::{Destination, File, Upload, first_after};
 
 /// S3 copies at most 5 GB in one request. Larger objects are copied in parts of this size.
@@ -103,7 +103,7 @@ impl Bucket {
             request.work_bytes = file.bytes;
             return self.client.send(&request).map(drop);
         }
-        let mut multipart = Multipart::begin(&self.client, self.key(to))?;
+        let mut multipart = MultipartUpload::begin(&self.client, self.key(to))?;
         for first in (0..file.bytes.div_ceil(COPIED_BYTES_MAX)).map(|at| at * COPIED_BYTES_MAX) {
             let bytes = COPIED_BYTES_MAX.min(file.bytes - first);
             let range = ("x-amz-copy-source-range", format!("bytes={first}-{}", first + bytes - 1));

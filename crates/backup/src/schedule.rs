@@ -50,7 +50,7 @@ const PUBLISHED_EVERY: Duration = Duration::from_secs(60);
 
 /// A member's configuration for scheduled backups.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct ScheduleConfig {
     /// The backup location.
     pub destination: Arc<dyn Destination>,
     /// The interval between backups, in whole seconds.
@@ -61,7 +61,7 @@ pub struct Plan {
     pub archive_every: Option<Duration>,
 }
 
-impl Plan {
+impl ScheduleConfig {
     /// Returns this plan as the `Schedule` that the node's status reports.
     pub fn schedule(&self) -> Schedule {
         Schedule {
@@ -83,9 +83,9 @@ impl Plan {
 #[derive(Debug)]
 pub struct SchedulerHandle {
     node: Handle,
-    volume: DataVolume,
+    volume: SameVolumeCheck,
     /// Sends new plans to the scheduler thread, which starts with the first plan.
-    plans: Option<mpsc::Sender<Option<Plan>>>,
+    plans: Option<mpsc::Sender<Option<ScheduleConfig>>>,
     uploader: Uploader,
 }
 
@@ -97,7 +97,7 @@ impl SchedulerHandle {
         data_dir: PathBuf,
         on_data_volume: Arc<AtomicBool>,
     ) -> Self {
-        let volume = DataVolume { data_dir, has_backups: on_data_volume };
+        let volume = SameVolumeCheck { data_dir, has_backups: on_data_volume };
         Self { node, volume, plans: None, uploader: Uploader::new(errands) }
     }
 
@@ -106,7 +106,7 @@ impl SchedulerHandle {
     ///
     /// # Errors
     /// The thread can't be started.
-    pub fn follow(&mut self, plan: Option<Plan>) -> io::Result<()> {
+    pub fn follow(&mut self, plan: Option<ScheduleConfig>) -> io::Result<()> {
         let with_archive = plan.as_ref().filter(|plan| plan.archive_every.is_some());
         self.uploader.follow(with_archive.map(|plan| Arc::clone(&plan.destination)))?;
         if let Some(plans) = &self.plans {
@@ -134,12 +134,12 @@ impl SchedulerHandle {
 
 /// Tracks whether backups are stored on the same volume as the node's data.
 #[derive(Clone, Debug)]
-struct DataVolume {
+struct SameVolumeCheck {
     data_dir: PathBuf,
     has_backups: Arc<AtomicBool>,
 }
 
-impl DataVolume {
+impl SameVolumeCheck {
     /// Updates `has_backups`. This accesses the destination, so call it only on a thread that may
     /// hang.
     fn compare(&self, destination: &dyn Destination) {
@@ -148,9 +148,9 @@ impl DataVolume {
 }
 
 struct Scheduler {
-    plan: Plan,
+    plan: ScheduleConfig,
     record: RecordClient,
-    volume: DataVolume,
+    volume: SameVolumeCheck,
     /// The most recent worker thread. While it is still running, this member starts no other work.
     worker: Option<JoinHandle<()>>,
     /// The backup after which retention was last applied.
@@ -192,7 +192,7 @@ impl Scheduler {
 
     /// Waits until the next poll of the backup record, and adopts the newest of `plans`. Returns
     /// false if the node has stopped.
-    fn wait(&mut self, plans: &mpsc::Receiver<Option<Plan>>) -> bool {
+    fn wait(&mut self, plans: &mpsc::Receiver<Option<ScheduleConfig>>) -> bool {
         let mut next = match plans.recv_timeout(turn::poll(self.plan.every)) {
             Ok(next) => next,
             Err(error) => return error == RecvTimeoutError::Timeout,
@@ -215,7 +215,7 @@ impl Scheduler {
         true
     }
 
-    fn run(mut self, plans: &mpsc::Receiver<Option<Plan>>) {
+    fn run(mut self, plans: &mpsc::Receiver<Option<ScheduleConfig>>) {
         self.prepare();
         let format = command::spec(CommandId::BackupRecord).format;
         let (mut has_warned, mut has_caught_up) = (false, false);

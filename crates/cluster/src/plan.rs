@@ -22,10 +22,10 @@ use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
 
 use self::proposals::SplitThresholds;
-pub use self::recorder::{Recorder, Visibility};
+pub use self::recorder::{ClientVisibility, Recorder};
 use self::rules::RoutingRules;
 pub use self::summary::Summary;
-use crate::documents::binary::Binary;
+use crate::documents::binary::JsonBytes;
 use crate::documents::plan::Plan;
 
 /// The longest watch of traffic. Watching slows every request down.
@@ -56,7 +56,7 @@ pub struct LayoutPair(RoutingRules);
 
 /// The current namespaces, the future namespaces and the list of cache prefixes, as nodes exchange
 /// them.
-pub type EncodedLayouts = Box<[Binary; 3]>;
+pub type EncodedLayouts = Box<[JsonBytes; 3]>;
 
 impl LayoutPair {
     /// Applies `change` to the cluster's `map`.
@@ -86,11 +86,11 @@ impl LayoutPair {
         let RoutingRules { current, future, caches, .. } = &self.0;
         let caches = Vec::from_iter(caches.iter().map(|(prefix, ())| prefix.clone()));
         let tables = [current.encode(), future.encode(), Prefix::encode_all(&caches)];
-        Box::new(tables.map(|bytes| Binary(bytes.into())))
+        Box::new(tables.map(|bytes| JsonBytes(bytes.into())))
     }
 
     /// Reads what [`LayoutPair::encode`] wrote.
-    pub fn decode(is_sharded: bool, [current, future, caches]: &[Binary; 3]) -> Option<Self> {
+    pub fn decode(is_sharded: bool, [current, future, caches]: &[JsonBytes; 3]) -> Option<Self> {
         let caches = Prefix::decode_all(&caches.0)?.into_iter().map(|prefix| (prefix, ()));
         Some(Self(RoutingRules {
             is_sharded,
@@ -101,7 +101,7 @@ impl LayoutPair {
     }
 
     /// Returns the observer for the requests of one node.
-    pub fn into_recorder(self, visibility: Visibility) -> Recorder {
+    pub fn into_recorder(self, visibility: ClientVisibility) -> Recorder {
         Recorder::new(self.0, visibility)
     }
 }

@@ -42,7 +42,7 @@ impl Store {
     /// part of the backup, which cannot be restored. The same applies if you drop the future.
     pub async fn backup<W: Write + Send + 'static>(&self, writer: W) -> Result<W, BackupError> {
         let backup = self.begin_backup().await?;
-        let (mut writer, _caller) = Cancellable::new(writer);
+        let (mut writer, _caller) = CancellableIo::new(writer);
         let main = move || async move { copy(backup, &mut writer).map(|()| writer.inner) };
         let mut thread = thread("quorate-backup", main).map_err(BackupError::Write)?;
         let panicked = || BackupError::Write(io::Error::other("the writer has panicked"));
@@ -116,7 +116,7 @@ pub(crate) async fn restore(
     config: Config,
     reader: impl Read + Send + 'static,
 ) -> Result<(), OpenError> {
-    let (mut reader, _caller) = Cancellable::new(reader);
+    let (mut reader, _caller) = CancellableIo::new(reader);
     let main = move || async move {
         let header = read_unsharded_header(&mut reader)?;
         let mut input = Read::chain(header.as_slice(), reader);
@@ -160,12 +160,12 @@ impl Read for RecordingReader<'_> {
 
 /// A reader or writer that fails once the caller has dropped its future. The failure ends the
 /// thread that performs the backup or restore.
-struct Cancellable<T> {
+struct CancellableIo<T> {
     inner: T,
     caller: Weak<()>,
 }
 
-impl<T> Cancellable<T> {
+impl<T> CancellableIo<T> {
     /// Wraps `inner`, and returns the guard that the caller's future must hold.
     fn new(inner: T) -> (Self, Arc<()>) {
         let guard = Arc::new(());
@@ -180,13 +180,13 @@ impl<T> Cancellable<T> {
     }
 }
 
-impl<R: Read> Read for Cancellable<R> {
+impl<R: Read> Read for CancellableIo<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.unless_cancelled()?.read(buffer)
     }
 }
 
-impl<W: Write> Write for Cancellable<W> {
+impl<W: Write> Write for CancellableIo<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.unless_cancelled()?.write(bytes)
     }

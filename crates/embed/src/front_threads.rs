@@ -9,7 +9,7 @@ use quorate_api::{Api as _, Session};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_resp::{ConnectionThreadApi, ThreadContext};
-use quorate_shards::{IoThreadRouter, MainThread};
+use quorate_shards::{IoThreadRouter, MainThreadHandle};
 
 use crate::member::NodeApiProxy;
 
@@ -51,7 +51,7 @@ pub(crate) async fn run(
     }
     resp.set_sharded();
     let Some(clients) = member.clients().filter(|_| count > 0) else { return };
-    let (main_thread, serving) = MainThread::new(clients, machine.clone());
+    let (main_thread, serving) = MainThreadHandle::new(clients, machine.clone());
     for number in 1..=count {
         let started = resp.add_front(|front| {
             let (front_env, main_thread) = (env.clone(), main_thread.clone());
@@ -70,7 +70,7 @@ pub(crate) async fn run(
     serving.await;
 }
 
-async fn run_front(env: Env, front: ThreadContext, main_thread: MainThread) {
+async fn run_front(env: Env, front: ThreadContext, main_thread: MainThreadHandle) {
     let connect = || -> Box<dyn ConnectionThreadApi> {
         Box::new(RouterSessionOpener(IoThreadRouter::start(main_thread.clone())))
     };

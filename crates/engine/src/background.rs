@@ -2,7 +2,7 @@
 //! compaction on other threads.
 
 use crate::engine::EngineError;
-use crate::work::{FetchJob, FetchResult, Prefetch, Work};
+use crate::work::{BackgroundJob, FetchJob, FetchResult, PrefetchRequest};
 
 /// Defines ranges of keys that are mostly read together. The keys of a range share their first
 /// byte, `space`, and the big-endian number in their next eight bytes. New ranges should get rising
@@ -45,11 +45,11 @@ impl RangeGrouping {
 
 /// The background work of an engine; see [`crate::Engine::background`]. The default methods suit an
 /// engine without background work.
-pub trait Background {
+pub trait BackgroundOps {
     /// Returns the disk reads that bring all of `needs` into memory. Returns `None` if no read is
     /// needed, or if the engine already holds too much prefetched data. The engine may cache
     /// whatever it determines without a disk read.
-    fn fetch(&mut self, _needs: &[Prefetch]) -> Option<FetchJob> {
+    fn fetch(&mut self, _needs: &[PrefetchRequest]) -> Option<FetchJob> {
         None
     }
 
@@ -62,7 +62,7 @@ pub trait Background {
         Ok(())
     }
 
-    /// True if the whole range of `key` is in memory: see [`Background::group_keys`].
+    /// True if the whole range of `key` is in memory: see [`BackgroundOps::group_keys`].
     fn has_range_of(&self, _key: &[u8]) -> bool {
         false
     }
@@ -71,19 +71,19 @@ pub trait Background {
     fn admit(&mut self, _fetched: FetchResult) {}
 
     /// Pins records that another thread has prefetched for the next batch. They stay in memory
-    /// until [`Background::release`], even if the caches evict them. Returns false, and keeps
+    /// until [`BackgroundOps::release`], even if the caches evict them. Returns false, and keeps
     /// nothing, if they may be stale.
     fn hold(&mut self, fetched: FetchResult) -> bool {
         self.admit(fetched);
         true
     }
 
-    /// Drops the records kept by [`Background::hold`]. Call it once their batch is written.
+    /// Drops the records kept by [`BackgroundOps::hold`]. Call it once their batch is written.
     fn release(&mut self) {}
 
     /// Returns a blocking job to run on another thread. Call this until it returns `None`. Jobs of
     /// the same kind must run sequentially, while different kinds should run concurrently.
-    fn take_work(&mut self) -> Option<Work> {
+    fn take_work(&mut self) -> Option<BackgroundJob> {
         None
     }
 

@@ -14,7 +14,7 @@
 //! layers except the base are in memory, so writes never wait for the device, and a caller that
 //! must not block ([`Engine::resident`]) is told when a lookup needs the base. The engine hands
 //! flushes, compactions and reads of the base to its owner to run on other threads
-//! ([`Background::take_work`], [`Background::fetch`]).
+//! ([`BackgroundOps::take_work`], [`BackgroundOps::fetch`]).
 //!
 //! The Raft log is the write-ahead log. When `recent` is large enough, it is frozen in O(1) and
 //! written as sorted tables, atomically with its applied index. Only then does
@@ -24,8 +24,8 @@
 //!
 //! A full disk loses no data either: records that could not be flushed stay in memory. Unless a
 //! view keeps the tree open, the tree is reopened to remove partially written files. The flush is
-//! retried on [`Background::checkpoint`]. Until then, [`Background::has_space`] returns false once
-//! enough unflushed data has accumulated.
+//! retried on [`BackgroundOps::checkpoint`]. Until then, [`BackgroundOps::has_space`] returns false
+//! once enough unflushed data has accumulated.
 
 mod base;
 mod below;
@@ -68,7 +68,7 @@ use self::resident::MemoryLayers;
 use self::upkeep::{DiskSpace, DueWork, RunningWork, TickState, WorkReport, changes_in};
 use self::view::DiskView;
 use self::wire::TreeMeta;
-use crate::background::{Background, RangeGrouping};
+use crate::background::{BackgroundOps, RangeGrouping};
 use crate::engine::{
     Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View, Visitor,
 };
@@ -76,7 +76,7 @@ use crate::memory::{MemoryEngine, ReclaimQueue, is_gone};
 use crate::patch::Patch;
 use crate::read_only::ReadOnlyCopy;
 use crate::way::Direction;
-use crate::work::{FetchJob, FetchResult, Prefetch, Work};
+use crate::work::{BackgroundJob, FetchJob, FetchResult, PrefetchRequest};
 
 /// Writers must wait once the unflushed data reaches this multiple of the flush size.
 const WAITING_MAX: u64 = 3;
@@ -199,8 +199,8 @@ impl DiskEngine {
 
     /// Returns true if the overlay should be flushed: its records fill a table, or it uses most of
     /// its memory allowance. Many small records reach the memory limit long before they fill a
-    /// table. Without that limit, memory could be full ([`Background::has_space`]) with no flush in
-    /// progress to free some.
+    /// table. Without that limit, memory could be full ([`BackgroundOps::has_space`]) with no flush
+    /// in progress to free some.
     fn has_grown(&self) -> bool {
         let recent = self.resident.recent.stats();
         let flush_bytes = self.options.flush_bytes;
@@ -221,9 +221,9 @@ impl DiskEngine {
     }
 
     /// Returns the entries of `needs` that can't be resolved from memory.
-    fn missing(&self, needs: &[Prefetch]) -> Vec<Prefetch> {
+    fn missing(&self, needs: &[PrefetchRequest]) -> Vec<PrefetchRequest> {
         let mut missing = Vec::new();
-        let is_open = |need: &&Prefetch| {
+        let is_open = |need: &&PrefetchRequest| {
             !self.resident.knows_at_once(&need.key) && !self.resident.is_marked_enough(need)
         };
         let needs: Vec<_> = needs.iter().filter(is_open).collect();
@@ -238,15 +238,15 @@ impl DiskEngine {
     /// Removes from `missing` the keys that certainly don't exist, and records their absence: as a
     /// mark if the batch only replaces the key, and in the record cache otherwise. The filters in
     /// memory prove the absence of most new keys. Returns true if a mark or a record was evicted.
-    fn record_absent(&mut self, missing: &mut Vec<Prefetch>) -> bool {
+    fn record_absent(&mut self, missing: &mut Vec<PrefetchRequest>) -> bool {
         // The marks do not yet reflect the changes of an open batch.
         if missing.is_empty() || self.in_batch {
             return false;
         }
-        let is_absent = |need: &mut Prefetch| self.base.lacks(&need.key);
+        let is_absent = |need: &mut PrefetchRequest| self.base.lacks(&need.key);
         let MemoryLayers { marks, cache, .. } = &mut self.resident;
         let mut has_evicted = false;
-        for Prefetch { key, replaced_at_ms } in missing.extract_if(.., is_absent) {
+        for PrefetchRequest { key, replaced_at_ms } in missing.extract_if(.., is_absent) {
             has_evicted |= if replaced_at_ms.is_some() {
                 marks.mark_absent(&key)
             } else {
@@ -554,11 +554,11 @@ impl Engine for DiskEngine {
         &self.resident
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         Some(self)
     }
 
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         Some(self)
     }
 
@@ -589,8 +589,8 @@ impl Engine for DiskEngine {
     }
 }
 
-impl Background for DiskEngine {
-    fn fetch(&mut self, needs: &[Prefetch]) -> Option<FetchJob> {
+impl BackgroundOps for DiskEngine {
+    fn fetch(&mut self, needs: &[PrefetchRequest]) -> Option<FetchJob> {
         let mut missing = self.missing(needs);
         if self.record_absent(&mut missing) {
             // Check again, because the evicted mark or record may belong to a key in `needs`.
@@ -670,7 +670,7 @@ impl Background for DiskEngine {
         self.resident.held.clear();
     }
 
-    fn take_work(&mut self) -> Option<Work> {
+    fn take_work(&mut self) -> Option<BackgroundJob> {
         self.next_work()
     }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::background::Background;
-use crate::patch::{Patch, Patched};
+use crate::background::BackgroundOps;
+use crate::patch::{Patch, PatchedValue};
 use crate::way::Direction;
 use crate::work::FetchResult;
 
@@ -61,7 +61,7 @@ pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<
 
 /// Called for each step of a count; a step is about as much work as visiting a record. An error
 /// ends the count.
-pub type Step<'a> = &'a mut dyn FnMut() -> Result<(), EngineError>;
+pub type StepCallback<'a> = &'a mut dyn FnMut() -> Result<(), EngineError>;
 
 /// A copy of a record's key, and its value.
 pub type OwnedRecord = (Vec<u8>, Bytes);
@@ -81,7 +81,7 @@ pub enum FoundValue<'a> {
     Given(Bytes),
     /// A long value that a trial execution has changed. Reading it as one slice copies it, so read
     /// a few bytes with [`FoundValue::len`], [`FoundValue::front`] and [`FoundValue::part`].
-    Patched(Arc<Patched>),
+    Patched(Arc<PatchedValue>),
 }
 
 impl FoundValue<'_> {
@@ -253,7 +253,7 @@ pub trait Reader {
     ///
     /// # Errors
     /// As [`Reader::visit`], or `step` fails.
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         count_visited(step, |visitor| self.visit(from, to, visitor))
     }
 
@@ -262,7 +262,7 @@ pub trait Reader {
     ///
     /// # Errors
     /// As [`Reader::count`], or a value does not have eight bytes.
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         sum_visited(step, |visitor| self.visit(from, to, visitor))
     }
 
@@ -294,7 +294,7 @@ pub(crate) fn add_value(sum: u64, value: &[u8]) -> Result<u64, EngineError> {
 
 /// Adds up the values that `visit` yields, and calls `step` once for each.
 pub(crate) fn sum_visited(
-    step: Step<'_>,
+    step: StepCallback<'_>,
     visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
 ) -> Result<u64, EngineError> {
     let mut sum = Ok(0);
@@ -309,7 +309,7 @@ pub(crate) fn sum_visited(
 
 /// Counts the records that `visit` yields, and calls `step` once for each.
 pub(crate) fn count_visited(
-    step: Step<'_>,
+    step: StepCallback<'_>,
     visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
 ) -> Result<u64, EngineError> {
     let (mut count, mut stepped) = (0, Ok(()));
@@ -329,10 +329,10 @@ pub trait View: Reader + Send {
     fn applied(&self) -> u64;
 
     /// Makes the view also save the ranges that it scans on the disk, so that they can be passed to
-    /// [`Background::hold`].
+    /// [`BackgroundOps::hold`].
     fn remember_ranges(&mut self) {}
     /// Returns the records that [`Reader::get`] had to read from the device so far, for
-    /// [`Background::admit`].
+    /// [`BackgroundOps::admit`].
     fn take_fetched(&mut self) -> FetchResult {
         FetchResult::default()
     }
@@ -501,8 +501,8 @@ pub trait Engine: Reader + Send {
     }
     /// Returns, in O(1), a copy of the current state that serves reads and views while the engine
     /// applies a long batch on another thread. Returns `None` if unsupported. The copy has no
-    /// background work, and ignores prefetched records. Call [`Background::settle`] when the engine
-    /// returns.
+    /// background work, and ignores prefetched records. Call [`BackgroundOps::settle`] when the
+    /// engine returns.
     ///
     /// Must: never show any change of the batch that is being applied.
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
@@ -537,7 +537,7 @@ pub trait Engine: Reader + Send {
     fn resident(&self) -> &dyn Reader;
     /// Returns the interface for background work, or `None` if the engine never blocks on a disk.
     /// If there is one, a thread that applies entries without blocking must prefetch their keys.
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         None
     }
     /// Returns true if the engine persists its own state: see [`Engine::durable_applied`].
@@ -546,7 +546,7 @@ pub trait Engine: Reader + Send {
         self.background().is_some()
     }
     /// The mutable form of [`Engine::background`].
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         None
     }
     /// Makes the whole state durable, and marks it as complete so that a restart finds it. `note`
@@ -604,11 +604,11 @@ impl<E: Reader + ?Sized> Reader for Box<E> {
         (**self).nth_back(from, to, before)
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         (**self).count(from, to, step)
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         (**self).sum(from, to, step)
     }
 }
@@ -710,11 +710,11 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
         (**self).resident()
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         (**self).background()
     }
 
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         (**self).background_mut()
     }
 

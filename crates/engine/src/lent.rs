@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::engine::{
-    DeferReason, Engine, EngineError, FoundValue, OwnedRecord, Reader, Step, View, Visitor,
+    DeferReason, Engine, EngineError, FoundValue, OwnedRecord, Reader, StepCallback, View, Visitor,
 };
 
 /// Holds the engine once the trial has ended.
@@ -96,11 +96,11 @@ impl Reader for BorrowedEngine {
         self.resident()?.nth_back(from, to, before)
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.resident()?.count(from, to, step)
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.resident()?.sum(from, to, step)
     }
 }

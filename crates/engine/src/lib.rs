@@ -21,7 +21,7 @@ pub mod testing;
 mod way;
 pub mod work;
 
-pub use background::{Background, RangeGrouping};
+pub use background::{BackgroundOps, RangeGrouping};
 pub use disk::{DiskFactory, DiskOptions};
 pub use engine::{
     DeferReason, Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View,
@@ -31,4 +31,4 @@ pub use lent::{BorrowedEngine, EngineOwner};
 pub use memory::{MemoryEngine, ReclaimQueue};
 pub use patch::Patch;
 pub use scratch::{RangeRedirect, ScratchEngine};
-pub use work::{FetchJob, FetchResult, Prefetch, Work, WorkKind};
+pub use work::{BackgroundJob, FetchJob, FetchResult, PrefetchRequest, WorkKind};

@@ -49,7 +49,7 @@ use self::tree::Tree;
 use self::undo::UndoLog;
 use self::value::NewValue;
 use crate::engine::{
-    Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader, Step, View, Visitor,
+    Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader, StepCallback, View, Visitor,
 };
 use crate::patch::Patch;
 use crate::read_only::ReadOnlyCopy;
@@ -189,11 +189,11 @@ impl Reader for MemoryEngine {
         Ok(self.tree.nth_back(from, to, before))
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         blocks::count(self.tree.root(), from, to, step)
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         blocks::sum(self.tree.root(), from, to, step)
     }
 }
@@ -380,11 +380,11 @@ impl Reader for MemoryView {
         Ok(visit::nth_back(root, from, to, before).map(|(record, _)| record))
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.root.as_ref().map_or(Ok(0), |root| blocks::count(root, from, to, step))
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.root.as_ref().map_or(Ok(0), |root| blocks::sum(root, from, to, step))
     }
 }

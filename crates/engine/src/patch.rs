@@ -47,7 +47,7 @@ impl Patch<'_> {
 
 /// A shared value with changed pages layered on top.
 #[derive(Clone, Debug)]
-pub struct Patched {
+pub struct PatchedValue {
     base: Bytes,
     /// True when `base` takes memory only because of this value.
     owns_base: bool,
@@ -58,7 +58,7 @@ pub struct Patched {
     whole: OnceLock<Bytes>,
 }
 
-impl Patched {
+impl PatchedValue {
     /// `base` without changes.
     pub(crate) fn new(base: Bytes) -> Self {
         let (len, pages, whole) = (base.len(), BTreeMap::new(), OnceLock::new());
@@ -145,7 +145,8 @@ mod tests {
         };
         for base_bytes in [0, 5, PAGE_BYTES, 3 * PAGE_BYTES + 7, 40 * PAGE_BYTES] {
             let base: Bytes = (0..=250).cycle().take(base_bytes).collect();
-            let (mut patched, mut model) = (Patched::new(base.clone()), BytesMut::from(&*base));
+            let (mut patched, mut model) =
+                (PatchedValue::new(base.clone()), BytesMut::from(&*base));
             for fill in 1..60 {
                 let bytes = vec![fill; 1 + below(2 * PAGE_BYTES)];
                 let patch = Patch { offset: below(model.len() + 3 * PAGE_BYTES), bytes: &bytes };

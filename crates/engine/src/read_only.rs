@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::background::Background;
+use crate::background::BackgroundOps;
 use crate::engine::{
-    Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader, Step, View, Visitor,
+    Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader, StepCallback, View, Visitor,
 };
 use crate::work::FetchResult;
 
@@ -33,7 +33,7 @@ struct PausedBackground {
     has_space: bool,
 }
 
-impl Background for PausedBackground {
+impl BackgroundOps for PausedBackground {
     /// Keeps nothing. The records are read again when the engine returns.
     fn hold(&mut self, _: FetchResult) -> bool {
         false
@@ -91,11 +91,11 @@ impl<S: ReadOnlyBackend> Reader for ReadOnlyCopy<S> {
         self.state.nth_back(from, to, before)
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.state.count(from, to, step)
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.state.sum(from, to, step)
     }
 }
@@ -141,11 +141,11 @@ impl<S: ReadOnlyBackend> Engine for ReadOnlyCopy<S> {
         self.state.resident()
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         Some(self.background.as_ref()?)
     }
 
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         Some(self.background.as_mut()?)
     }
 

@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 use crate::cursor::Cursor;
 use crate::engine::{
     ChangeVisitor, DeferReason, Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader,
-    Step, View, Visitor, count_visited, sum_visited,
+    StepCallback, View, Visitor, count_visited, sum_visited,
 };
 use crate::gaps::{GapCache, GapFinder};
 use crate::memory::{MemoryEngine, is_gone};
-use crate::patch::{Patch, Patched};
+use crate::patch::{Patch, PatchedValue};
 use crate::way::Direction;
 use crate::work::FetchResult;
 
@@ -25,7 +25,7 @@ pub struct ScratchEngine {
     /// The trial's writes. A deleted key has a tombstone here.
     written: MemoryEngine,
     /// Values that were changed in part. `written` has an empty value for each of them.
-    patched: BTreeMap<Vec<u8>, Arc<Patched>>,
+    patched: BTreeMap<Vec<u8>, Arc<PatchedValue>>,
     gaps: RefCell<GapCache>,
     applied: u64,
     fetched: Arc<Mutex<FetchResult>>,
@@ -111,16 +111,16 @@ impl ScratchEngine {
     }
 
     /// The value of `key`, for a caller that then puts or deletes this key.
-    fn take(&mut self, key: &[u8]) -> Result<Option<Arc<Patched>>, EngineError> {
+    fn take(&mut self, key: &[u8]) -> Result<Option<Arc<PatchedValue>>, EngineError> {
         if let Some(patched) = self.patched.remove(key) {
             return Ok(Some(patched));
         }
         let on_top_of =
-            if self.written.get(key)?.is_some() { Patched::owning } else { Patched::new };
+            if self.written.get(key)?.is_some() { PatchedValue::owning } else { PatchedValue::new };
         Ok(self.get(key)?.map(|found| Arc::new(on_top_of(found.into_bytes()))))
     }
 
-    fn put_patched(&mut self, key: &[u8], value: Arc<Patched>) -> Result<(), EngineError> {
+    fn put_patched(&mut self, key: &[u8], value: Arc<PatchedValue>) -> Result<(), EngineError> {
         self.layer_for(key).put_copy(key, b"")?;
         self.patched.insert(key.to_vec(), value);
         Ok(())
@@ -259,14 +259,14 @@ impl Reader for ScratchEngine {
         Direction::Back.nth_visited(self, (from, to), before)
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         if self.is_untouched(from, to)? {
             return self.view.count(from, to, step);
         }
         count_visited(step, |visitor| self.visit(from, to, visitor))
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         if self.is_untouched(from, to)? {
             return self.view.sum(from, to, step);
         }
@@ -300,7 +300,8 @@ impl Engine for ScratchEngine {
     }
 
     fn patch(&mut self, key: &[u8], patches: &[Patch<'_>]) -> Result<(), EngineError> {
-        let mut value = self.take(key)?.unwrap_or_else(|| Arc::new(Patched::new(Bytes::new())));
+        let mut value =
+            self.take(key)?.unwrap_or_else(|| Arc::new(PatchedValue::new(Bytes::new())));
         patches.iter().for_each(|patch| Arc::make_mut(&mut value).write(patch));
         self.put_patched(key, value)
     }

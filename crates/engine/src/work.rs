@@ -19,7 +19,7 @@ pub enum WorkKind {
 
 /// A background job that blocks on the disk. It may be dropped without being run, and the engine
 /// keeps working.
-pub struct Work {
+pub struct BackgroundJob {
     /// The kind of job.
     pub kind: WorkKind,
     /// True if writes may soon wait for this job, so it must not run at a lower priority than they
@@ -28,19 +28,19 @@ pub struct Work {
     job: Box<dyn FnOnce() + Send>,
 }
 
-impl Work {
+impl BackgroundJob {
     /// Work that calls `job`. A flush is urgent.
     pub fn new(kind: WorkKind, job: impl FnOnce() + Send + 'static) -> Self {
         Self { kind, is_urgent: kind == WorkKind::Flush, job: Box::new(job) }
     }
 
-    /// Does the work. Afterwards call [`crate::Background::settle`].
+    /// Does the work. Afterwards call [`crate::BackgroundOps::settle`].
     pub fn run(self) {
         (self.job)();
     }
 }
 
-impl fmt::Debug for Work {
+impl fmt::Debug for BackgroundJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Work({:?})", self.kind)
     }
@@ -48,7 +48,7 @@ impl fmt::Debug for Work {
 
 /// A request to prefetch a record that a batch will access.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Prefetch {
+pub struct PrefetchRequest {
     /// The record's key.
     pub key: Vec<u8>,
     /// Set if the batch will only replace or remove the record, with [`crate::Engine::replaced`].
@@ -56,7 +56,7 @@ pub struct Prefetch {
     pub replaced_at_ms: Option<u64>,
 }
 
-impl Prefetch {
+impl PrefetchRequest {
     /// True if the batch will not read a plain record that expires at `expire_ms`.
     #[must_use]
     pub fn skips_plain(&self, expire_ms: Option<u64>) -> bool {
@@ -64,7 +64,7 @@ impl Prefetch {
     }
 }
 
-impl From<Vec<u8>> for Prefetch {
+impl From<Vec<u8>> for PrefetchRequest {
     /// Creates a request for a record that the batch will read.
     fn from(key: Vec<u8>) -> Self {
         Self { key, replaced_at_ms: None }
@@ -80,7 +80,7 @@ impl FetchJob {
         Self(Box::new(job))
     }
 
-    /// Performs the reads. Pass the result to [`crate::Background::admit`].
+    /// Performs the reads. Pass the result to [`crate::BackgroundOps::admit`].
     #[must_use]
     pub fn run(self) -> FetchResult {
         (self.0)()
@@ -102,25 +102,25 @@ pub type FetchedRecord = (Box<[u8]>, Option<Bytes>);
 pub struct FetchedRange {
     pub(crate) from: Vec<u8>,
     pub(crate) to: Vec<u8>,
-    pub(crate) records: Records,
+    pub(crate) records: RecordBuffer,
 }
 
 /// Records whose keys share one allocation. One thread reads thousands of them and another one
 /// drops them, which would be slow for both threads with an allocation per key.
 #[derive(Debug, Default)]
-pub(crate) struct Records {
+pub(crate) struct RecordBuffer {
     keys: Vec<u8>,
     /// The byte range of each key in `keys`, and the key's value.
     pub(crate) all: Vec<(Range<usize>, Bytes)>,
 }
 
-impl Records {
+impl RecordBuffer {
     pub(crate) fn push(&mut self, key: &[u8], value: Bytes) {
         self.all.push((self.keys.len()..self.keys.len() + key.len(), value));
         self.keys.extend_from_slice(key);
     }
 
-    /// Returns the key for a byte range from [`Records::all`].
+    /// Returns the key for a byte range from [`RecordBuffer::all`].
     pub(crate) fn key(&self, place: &Range<usize>) -> &[u8] {
         self.keys.get(place.clone()).unwrap_or_default()
     }

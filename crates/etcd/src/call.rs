@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use quorate_api::acl::{AclVersion, Caller, Credentials, LogoutReason, StoredUser};
-use quorate_api::audit::{Category, OpenRecord, Outcome, Record, Sender};
+use quorate_api::audit::{Category, Outcome, PendingRecord, Record, Sender};
 use quorate_api::error::cause::Cause;
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
@@ -397,7 +397,7 @@ impl Call {
     async fn attempt(
         &self,
         command: &OwnedCall,
-        record: &mut Option<OpenRecord>,
+        record: &mut Option<PendingRecord>,
     ) -> Result<Answer, Status> {
         if !matches!(command.consistency, Consistency::Stale { .. })
             && let Err(error) = self.confirm_login().await

@@ -135,7 +135,7 @@ impl Client {
         *request.headers_mut() = self.metadata.clone();
         let mut connection = self.connection.clone().ready().await.map_err(lost)?;
         let (head, stream) = connection.send_request(request, false).map_err(lost)?;
-        let receiver = Receiver { stage: Stage::Head(head), deframer: Deframer::default() };
+        let receiver = Receiver { stage: ResponseState::Head(head), deframer: Deframer::default() };
         Ok((Sender(stream), receiver))
     }
 }
@@ -173,12 +173,12 @@ impl Sender {
 /// The receiving half of a call.
 #[derive(Debug)]
 pub struct Receiver {
-    stage: Stage,
+    stage: ResponseState,
     deframer: Deframer,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum ResponseState {
     Head(ResponseFuture),
     Body(RecvStream),
     Ended(Result<(), Status>),
@@ -194,26 +194,26 @@ impl Receiver {
             if let Some(bytes) = self.deframer.next(RESPONSE_BYTES_MAX)? {
                 return R::decode(bytes).map(Some).map_err(broken);
             }
-            if let Stage::Ended(result) = &self.stage {
+            if let ResponseState::Ended(result) = &self.stage {
                 return result.clone().map(|()| None);
             }
             if let Err(status) = self.advance().await {
-                self.stage = Stage::Ended(Err(status));
+                self.stage = ResponseState::Ended(Err(status));
             }
         }
     }
 
     async fn advance(&mut self) -> Result<(), Status> {
         match &mut self.stage {
-            Stage::Head(head) => {
+            ResponseState::Head(head) => {
                 let (head, body) = head.await.map_err(lost)?.into_parts();
                 self.stage = match Status::read(&head.headers) {
-                    Some(result) => Stage::Ended(result),
-                    None if head.status.is_success() => Stage::Body(body),
+                    Some(result) => ResponseState::Ended(result),
+                    None if head.status.is_success() => ResponseState::Body(body),
                     None => return Err(broken(format_args!("the HTTP status is {}", head.status))),
                 };
             }
-            Stage::Body(body) => {
+            ResponseState::Body(body) => {
                 if let Some(piece) = body.data().await.transpose().map_err(lost)? {
                     body.flow_control().release_capacity(piece.len()).map_err(lost)?;
                     self.deframer.push(piece);
@@ -227,9 +227,9 @@ impl Receiver {
                 if self.deframer.held_bytes() > 0 {
                     return Err(broken("the stream ended in the middle of a message"));
                 }
-                self.stage = Stage::Ended(Ok(()));
+                self.stage = ResponseState::Ended(Ok(()));
             }
-            Stage::Ended(_) => {}
+            ResponseState::Ended(_) => {}
         }
         Ok(())
     }

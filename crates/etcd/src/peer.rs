@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use quorate_api::acl::Credentials;
 use quorate_api::audit::{Actor, Sender};
-use quorate_api::buffers::{Account, Charge, FreedBy};
+use quorate_api::buffers::{Account, Charge, ReleaseCondition};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_env::Stream;
 use tokio::sync::{Mutex, MutexGuard};
@@ -190,9 +190,9 @@ impl ClientConnection {
         let awaits_client =
             responses > UNREAD_BYTES_FREE || unread + incomplete > account.bytes() / 2;
         account.set_awaited(match awaits_client {
-            false => FreedBy::Node,
-            true if incomplete > unread => FreedBy::Sending,
-            true => FreedBy::Reading,
+            false => ReleaseCondition::Node,
+            true if incomplete > unread => ReleaseCondition::Sending,
+            true => ReleaseCondition::Reading,
         });
     }
 

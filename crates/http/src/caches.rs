@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Change {
+struct CachePrefixRequest {
     prefixes: Vec<JsonPrefix>,
     /// Permits a removal that leaves the list empty.
     #[serde(default)]
@@ -62,7 +62,7 @@ async fn change(client: &Client, request: Request, id: CommandId) -> Result<Resp
     query::none(&head.uri)?;
     client.may_run(id, &[])?;
     let expected = r#"{"prefixes":[{"database":0,"prefix":"cache:"}]}"#;
-    let Change { prefixes, force } =
+    let CachePrefixRequest { prefixes, force } =
         json::read(client, body, json::ADMIN_BYTES_MAX, expected).await?;
     let prefixes = prefix::from_json(&prefixes)?;
     let (action, mut words) = if id == CommandId::CacheAdd {

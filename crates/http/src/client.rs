@@ -14,9 +14,9 @@ use quorate_api::acl::{
     AclVersion, Authenticator, Caller, LOGIN_WAIT_MAX, LogoutReason, ReadableKeys, StoredUser,
     Users, catch_up_for_login,
 };
-use quorate_api::audit::{Actor, Audit, Category, OpenRecord, Outcome, Record};
+use quorate_api::audit::{Actor, Audit, Category, Outcome, PendingRecord, Record};
 use quorate_api::buffers::Account;
-use quorate_api::traffic::{ObservedAccess, Origin, Tap};
+use quorate_api::traffic::{ObservedAccess, Origin, TrafficTap};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
 use quorate_api::versioned::{Changes, Refusal, Request, TxnLimits};
 use quorate_api::{
@@ -37,7 +37,7 @@ use crate::options::{CertificateProvider, Options};
 use crate::peer::Peer;
 use crate::pipe::Pipe;
 use crate::rights::{self, Denial, Verdict};
-use crate::server::relay::Relays;
+use crate::server::relay::RelayDialer;
 use crate::session::{self, SessionManager};
 use crate::{audit, idempotency};
 use quorate_api::{Figures, Histogram};
@@ -79,7 +79,7 @@ pub(crate) struct SharedState {
     pub(crate) overdraft_lock: OverdraftLock,
     worker: Arc<Worker>,
     pub(crate) audit: Audit,
-    pub(crate) tap: Tap,
+    pub(crate) tap: TrafficTap,
     pub(crate) txn_limits: TxnLimits,
     /// The channel for settings requests, if the program that runs the node handles them.
     pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::SettingsRequest>>>,
@@ -95,7 +95,7 @@ pub(crate) struct SharedState {
 /// Channels to other parts of the process. Each is set when its receiver starts.
 #[derive(Debug, Default)]
 pub(crate) struct ProcessChannels {
-    pub(crate) relays: OnceLock<Relays>,
+    pub(crate) relays: OnceLock<RelayDialer>,
     /// Receives the denied requests, for ACL LOG.
     pub(crate) denials: OnceLock<mpsc::Sender<Record>>,
 }
@@ -461,7 +461,7 @@ impl Client {
         let record = if call.spec.is_write() {
             self.audit.begin_write(record)
         } else {
-            OpenRecord::default()
+            PendingRecord::default()
         };
         let began = self.clock.as_ref().map(|clock| (clock, clock.now()));
         let answer = self.handle.call_under(acl_version, call).await;
@@ -539,7 +539,7 @@ impl Client {
     }
 
     /// Starts an audit log record that is attributed to this client.
-    pub(crate) fn begin_record(&self, record: Record) -> Result<OpenRecord, Problem> {
+    pub(crate) fn begin_record(&self, record: Record) -> Result<PendingRecord, Problem> {
         Ok(self.audit.begin(|| record.by(self.actor()))?)
     }
 

@@ -68,7 +68,7 @@ async fn members(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<R
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Join {
+struct JoinRequest {
     addr: String,
     id: Option<String>,
     #[serde(default)]
@@ -81,7 +81,8 @@ async fn join(
     body: Body,
 ) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Join { addr, id, learner } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+    let JoinRequest { addr, id, learner } =
+        json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     let place = if learner { Place::Learner } else { Place::AsItWishes };
     client.change(member::join_as(id, addr, place)?).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
@@ -127,7 +128,7 @@ async fn demote(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Replace {
+struct ReplaceRequest {
     addr: String,
     id: Option<String>,
 }
@@ -139,14 +140,15 @@ async fn replace(
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let old = member_in(&head.uri, "/replace")?;
-    let Replace { addr, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, REPLACE).await?;
+    let ReplaceRequest { addr, id } =
+        json::read(&client, body, json::ADMIN_BYTES_MAX, REPLACE).await?;
     client.change(member::join_as(id, addr, Place::Of(old))?).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Transfer {
+struct TransferRequest {
     to: Option<String>,
 }
 
@@ -157,8 +159,11 @@ async fn transfer(
 ) -> Result<Response, Problem> {
     query::none(&uri)?;
     let held = body::read(&client, body, json::ADMIN_BYTES_MAX).await?;
-    let Transfer { to } =
-        if held.bytes.is_empty() { Transfer::default() } else { json::parse(&held, TRANSFER)? };
+    let TransferRequest { to } = if held.bytes.is_empty() {
+        TransferRequest::default()
+    } else {
+        json::parse(&held, TRANSFER)?
+    };
     client.change(AdminRequest::Transfer { to }).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }

@@ -19,9 +19,9 @@ use quorate_api::{CommandId, Consistency, Reply, Spec};
 
 use self::link::{ReadError, RespConnection};
 use self::output::ResponseBuilder;
-use self::request::{Commands, Watch};
+use self::request::{Commands, WatchedKey};
 pub(crate) use self::text::read_text;
-use self::translate::Types;
+use self::translate::TypeFidelity;
 use crate::charged::OverflowPolicy;
 use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
@@ -126,7 +126,7 @@ async fn watch(
     client: &Client,
     link: &mut RespConnection,
     db: u8,
-    all: &[Watch],
+    all: &[WatchedKey],
 ) -> Result<(), Problem> {
     if all.is_empty() {
         return Ok(());
@@ -159,7 +159,7 @@ fn changed(why: &str) -> Problem {
 async fn replies(
     link: &mut RespConnection,
     count: usize,
-    types: Types,
+    types: TypeFidelity,
     output: &mut ResponseBuilder<'_>,
 ) -> Result<(), Problem> {
     for _ in 0..count {
@@ -178,7 +178,7 @@ async fn replies(
 async fn execute(
     link: &mut RespConnection,
     count: usize,
-    types: Types,
+    types: TypeFidelity,
     output: &mut ResponseBuilder<'_>,
 ) -> Result<(), Problem> {
     let broken = |why| match why {

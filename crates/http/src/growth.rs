@@ -55,7 +55,7 @@ pub(crate) async fn give(client: &Client, order: Order) -> Result<Response, Prob
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Grow {
+struct GrowRequest {
     shards: u16,
     prefixes: Option<Vec<JsonPrefix>>,
     #[serde(default)]
@@ -68,7 +68,7 @@ async fn grow(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
-    let Grow { shards, prefixes, force } =
+    let GrowRequest { shards, prefixes, force } =
         json::read(&client, body, json::ADMIN_BYTES_MAX, GROW).await?;
     if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
         return Err(Problem::bad(format!("A cluster can have 1 to {SHARDS_MAX} shards.")));
@@ -86,7 +86,7 @@ async fn grow(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Split {
+struct SplitRequest {
     slots: Option<String>,
     prefixes: Option<Vec<JsonPrefix>>,
     force: Option<bool>,
@@ -98,10 +98,10 @@ async fn split(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
-    let body: Split = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
+    let body: SplitRequest = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
     let slots = match body {
-        Split { slots: Some(slots), prefixes: None, force: None } => slots,
-        Split { slots: None, prefixes: Some(prefixes), force } => {
+        SplitRequest { slots: Some(slots), prefixes: None, force: None } => slots,
+        SplitRequest { slots: None, prefixes: Some(prefixes), force } => {
             let prefixes = prefix::from_json(&prefixes)?;
             let is_forced = force.unwrap_or_default();
             let order = Order::Namespace { prefixes, shards: 1, is_forced, is_dry_run: dry_run };

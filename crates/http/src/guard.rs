@@ -26,7 +26,7 @@ const LINKED_PATHS: [&str; 3] = ["/", "/docs/HTTP.md", "/openapi.json"];
 /// The checks that a request must pass before it is routed.
 #[derive(Debug)]
 pub(crate) struct RequestChecks {
-    hosts: host::Hosts,
+    hosts: host::AllowedHosts,
     login: login::RequestAuth,
 }
 
@@ -34,7 +34,7 @@ impl RequestChecks {
     /// The checks that `options` ask for.
     pub(crate) fn new(options: &Options) -> Self {
         Self {
-            hosts: host::Hosts::new(&options.hosts, options.certificates.clone()),
+            hosts: host::AllowedHosts::new(&options.hosts, options.certificates.clone()),
             login: login::RequestAuth::new(options),
         }
     }

@@ -13,7 +13,7 @@ use quorate_api::limits::DATABASES;
 use quorate_api::{CommandId, Consistency, Kind, Reply};
 use serde::Serialize;
 
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::query::Parameters;
@@ -55,14 +55,14 @@ impl ListOptions<'_> {
 #[derive(Default, Serialize)]
 struct Page {
     keys: Vec<ListedKey>,
-    prefixes: Vec<Binary>,
-    next: Option<Binary>,
+    prefixes: Vec<JsonBytes>,
+    next: Option<JsonBytes>,
 }
 
 /// A listed key. Only the name is set if the user may not run the commands that show the details.
 #[derive(Serialize)]
 struct ListedKey {
-    key: Binary,
+    key: JsonBytes,
     #[serde(rename = "type")]
     kind: Option<String>,
     revision: Option<String>,
@@ -221,6 +221,6 @@ fn fields<const N: usize>(reply: Reply) -> Option<[Reply; N]> {
     if let Reply::Array(fields) = reply { fields.try_into().ok() } else { None }
 }
 
-fn binary(reply: Reply) -> Option<Binary> {
-    if let Reply::Bulk(bytes) = reply { Some(Binary(bytes)) } else { None }
+fn binary(reply: Reply) -> Option<JsonBytes> {
+    if let Reply::Bulk(bytes) = reply { Some(JsonBytes(bytes)) } else { None }
 }

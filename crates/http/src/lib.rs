@@ -65,7 +65,7 @@ pub use connection::{Refusal, serve, serve_probe, turn_away};
 pub use guard::authority::is_valid_host;
 pub use mount::{BodyError, MountRequest, MountResponse, MountedService, UnreadBody};
 pub use options::{CertificateProvider, Options};
-pub use page::{Denial, Page};
+pub use page::{Denial, PageServer};
 pub use peer::Peer;
 pub use pipe::Pipe;
 pub use server::Server;

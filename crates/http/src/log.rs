@@ -12,7 +12,7 @@ use quorate_api::{AdminReply, AdminRequest};
 use serde_json::{Value, json};
 
 use crate::answer;
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
 use crate::query::Parameters;
@@ -59,5 +59,5 @@ fn entry(Entry { index, term, kind, at_ms, bytes, commands, more, text }: Entry)
 }
 
 fn command(Command { db, args, is_cut }: Command) -> Value {
-    json!({"db": db, "args": Vec::from_iter(args.into_iter().map(Binary)), "cut": is_cut})
+    json!({"db": db, "args": Vec::from_iter(args.into_iter().map(JsonBytes)), "cut": is_cut})
 }

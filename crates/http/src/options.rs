@@ -8,7 +8,7 @@ use quorate_api::Consistency;
 use quorate_api::acl::Users;
 use quorate_api::audit::Audit;
 use quorate_api::buffers::Pool;
-use quorate_api::traffic::Tap;
+use quorate_api::traffic::TrafficTap;
 use quorate_api::versioned::TxnLimits;
 use quorate_env::net::Certificate;
 use quorate_env::{Clock, Env};
@@ -46,7 +46,7 @@ pub struct Options {
     /// The audit log.
     pub audit: Audit,
     /// The observers to which this front-end reports the commands of its clients.
-    pub tap: Tap,
+    pub tap: TrafficTap,
     /// The certificates, for the metrics and as further names of this node.
     pub certificates: Option<CertificateProvider>,
     /// Becomes true when connections must end after their current request.
@@ -93,7 +93,7 @@ impl Options {
             consistency: Consistency::Linearizable,
             txn_limits: TxnLimits::DEFAULT,
             audit: Audit::default(),
-            tap: Tap::default(),
+            tap: TrafficTap::default(),
             certificates: None,
             shutdown: None,
             pipes: None,

@@ -1,8 +1,8 @@
 //! Serves a standalone web page for a program that is not a node. The program supplies the page's
 //! files and handles its requests.
 //!
-//! A [`Page`] uses the dashboard's request guards, content security policy and shared files. Only
-//! POST requests are passed to the program, and they must pass the origin check first.
+//! A [`PageServer`] uses the dashboard's request guards, content security policy and shared files.
+//! Only POST requests are passed to the program, and they must pass the origin check first.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -58,12 +58,12 @@ impl From<Denial> for Problem {
 
 /// Serves a page to browsers that address this host by IP address or as `localhost`.
 #[derive(Debug)]
-pub struct Page {
+pub struct PageServer {
     guard: RequestChecks,
     files: Router,
 }
 
-impl Page {
+impl PageServer {
     /// A page with `index` at `/`, and with further `files`: their paths and contents.
     pub fn new(index: &'static str, files: &[(&'static str, &'static str)]) -> Self {
         let index = get(move || ready(dashboard::file("index.html", index)));

@@ -35,7 +35,7 @@ async fn list(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Resp
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Set {
+struct SetQuotaRequest {
     prefixes: Vec<JsonPrefix>,
     quota_bytes: u64,
 }
@@ -47,7 +47,7 @@ async fn set(
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let expected = r#"{"prefixes":[{"prefix":"mail:"}],"quota_bytes":2147483648}"#;
-    let Set { prefixes, quota_bytes } =
+    let SetQuotaRequest { prefixes, quota_bytes } =
         json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
     let bytes = quota::check(quota_bytes)
         .map_err(|why| Problem::bad(format!("\"quota_bytes\" is invalid: {why}.")))?;
@@ -57,7 +57,7 @@ async fn set(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Remove {
+struct RemoveQuotaRequest {
     prefixes: Vec<JsonPrefix>,
 }
 
@@ -68,6 +68,7 @@ async fn remove(
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let expected = r#"{"prefixes":[{"prefix":"mail:"}]}"#;
-    let Remove { prefixes } = json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
+    let RemoveQuotaRequest { prefixes } =
+        json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
     give(&client, Order::Quota { prefixes: prefix::from_json(&prefixes)?, bytes: None }).await
 }

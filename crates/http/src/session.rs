@@ -22,7 +22,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 pub(crate) use self::tokens::{Session, SessionManager, UnverifiedToken};
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
@@ -53,7 +53,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Login {
+struct LoginRequest {
     user: String,
     password: String,
 }
@@ -114,7 +114,7 @@ fn describe(
 ) -> Ready<Result<Response, Problem>> {
     let has_session = request.extensions().get::<Session>().is_some();
     let session = json!({
-        "user": Binary(client.user_name()),
+        "user": JsonBytes(client.user_name()),
         "logged_in": has_session || request.headers().contains_key(header::AUTHORIZATION),
         "version": &*client.version,
     });
@@ -164,7 +164,8 @@ impl Server {
             return Err(Problem::new(ProblemKind::Refused, detail));
         };
         let held = body::read_charged(&peer.account, body, LOGIN_BYTES_MAX, None).await?;
-        let Login { user, password } = json::parse(&held, r#"{"user":"ann","password":"..."}"#)?;
+        let LoginRequest { user, password } =
+            json::parse(&held, r#"{"user":"ann","password":"..."}"#)?;
         drop(held);
         let begin = || sessions.begin(&self.client.users(), (&user, &password), lifetime_ms);
         let Some((cookie, token)) = self.retry_after_catching_up(begin).await else {

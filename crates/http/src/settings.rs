@@ -106,7 +106,7 @@ async fn all(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Respo
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Set {
+struct SetValueRequest {
     value: String,
 }
 
@@ -117,7 +117,8 @@ async fn set(
     let (head, body) = request.into_parts();
     client.may_run(CommandId::Config, &[b"SET", b"settings", b""])?;
     let expected = r#"{"value":"4gb"}, with the value in quotes"#;
-    let Set { value } = json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
+    let SetValueRequest { value } =
+        json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
     change(&client, &head.uri, Some(value)).await
 }
 

@@ -18,7 +18,7 @@ use quorate_rdb::{CommandBuilder, KeyMeta, ValuePiece};
 use super::blocks::BlockBuilder;
 use super::commands::{self, is, number};
 use super::dumps::DumpFetcher;
-use super::events::{KeyNames, Keys};
+use super::events::{DbKeySet, KeyNames};
 use super::rewrite;
 use super::sink::{NextPieceFn, Sink};
 
@@ -55,7 +55,7 @@ impl InexactKeys {
 
     /// After a comparison of all keys, stops tracking the keys that matched, and keeps only those
     /// in `unverified`.
-    pub(crate) fn retain(&mut self, unverified: &Keys) {
+    pub(crate) fn retain(&mut self, unverified: &DbKeySet) {
         for (db, key) in Vec::from_iter(self.0.keys().difference(unverified).cloned()) {
             self.0.remove((db, &key));
         }
@@ -75,12 +75,12 @@ impl InexactKeys {
 
 /// Copies the consumer groups of the streams among `candidates`, or of all streams.
 pub(crate) fn copy_groups(
-    candidates: Option<Keys>,
+    candidates: Option<DbKeySet>,
     dumps: &mut DumpFetcher<'_>,
     blocks: &mut BlockBuilder,
 ) -> Outcome<()> {
     let mut groups = ConsumerGroupSink(blocks);
-    let mut copy = |dumps: &mut DumpFetcher<'_>, streams: Keys| {
+    let mut copy = |dumps: &mut DumpFetcher<'_>, streams: DbKeySet| {
         dumps.fetch_all(streams, &mut groups, |_, _, _| Ok(()))
     };
     let Some(candidates) = candidates else { return dumps.streams_with_groups(copy) };

@@ -35,11 +35,11 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The attempts during one outage.
 #[derive(Debug, Default)]
-pub(crate) struct Retries {
+pub(crate) struct OutageRetry {
     since: Option<Instant>,
 }
 
-impl Retries {
+impl OutageRetry {
     /// Sleeps briefly if `halt` is a transient failure that should be retried. Otherwise returns
     /// it.
     pub(crate) fn after(&mut self, halt: StepError) -> Outcome<()> {

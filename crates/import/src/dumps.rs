@@ -12,8 +12,8 @@ use quorate_client::redis::connection::{
 use quorate_rdb::{Kind, document};
 use quorate_resp::Value;
 
-use super::board::{ImportState, Retries};
-use super::events::{KeyEventTracker, Keys};
+use super::board::{ImportState, OutageRetry};
+use super::events::{DbKeySet, KeyEventTracker};
 use super::job::now_ms;
 use super::mapping::KeyFilter;
 use super::record::Position;
@@ -50,7 +50,7 @@ impl<'a> DumpFetcher<'a> {
     /// Runs `work` with `db` selected, and retries on a new connection if the connection breaks.
     fn retry<T>(&mut self, db: u64, mut work: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
         let mut is_broken = false;
-        Retries::run(|| {
+        OutageRetry::run(|| {
             if std::mem::replace(&mut is_broken, true) {
                 (self.connection, self.db) = (self.server.connect()?, 0);
             }
@@ -131,7 +131,7 @@ impl<'a> DumpFetcher<'a> {
     /// Passes all streams that may have consumer groups to `take`, one page at a time.
     pub(crate) fn streams_with_groups(
         &mut self,
-        mut take: impl FnMut(&mut Self, Keys) -> Outcome<()>,
+        mut take: impl FnMut(&mut Self, DbKeySet) -> Outcome<()>,
     ) -> Outcome<()> {
         let filter = ["COUNT", SEARCHED_KEYS, "TYPE", "stream"];
         for db in self.databases()?.into_keys() {
@@ -152,8 +152,8 @@ impl<'a> DumpFetcher<'a> {
     }
 
     /// Returns `keys`, except the keys for which the server reports no consumer group.
-    pub(crate) fn with_groups(&mut self, keys: Keys) -> Outcome<Keys> {
-        let mut streams = Keys::new();
+    pub(crate) fn with_groups(&mut self, keys: DbKeySet) -> Outcome<DbKeySet> {
+        let mut streams = DbKeySet::new();
         for (db, page) in pages(keys) {
             let replies = self.ask_of_each(db, &["XINFO", "GROUPS"], &page)?;
             for (key, reply) in page.into_iter().zip(replies) {
@@ -174,7 +174,7 @@ impl<'a> DumpFetcher<'a> {
     /// not exist, calls `gone` with the key's database and name in the cluster.
     pub(crate) fn fetch_all<S: Sink>(
         &mut self,
-        mut keys: Keys,
+        mut keys: DbKeySet,
         sink: &mut S,
         gone: impl Fn(&mut S, u64, &[u8]) -> Outcome<()>,
     ) -> Outcome<()> {
@@ -294,7 +294,7 @@ impl<'a> DumpFetcher<'a> {
 }
 
 /// Divides `keys` into pages that can be requested at once, each with its database.
-pub(crate) fn pages(keys: Keys) -> impl Iterator<Item = (u64, Vec<Vec<u8>>)> {
+pub(crate) fn pages(keys: DbKeySet) -> impl Iterator<Item = (u64, Vec<Vec<u8>>)> {
     let mut keys = keys.into_iter().peekable();
     std::iter::from_fn(move || {
         let db = keys.peek()?.0;

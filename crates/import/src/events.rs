@@ -19,11 +19,11 @@ const KEY_BYTES: usize = 64;
 const PING_EVERY: Duration = Duration::from_millis(100);
 
 /// A set of keys with their databases.
-pub(crate) type Keys = BTreeSet<(u64, Vec<u8>)>;
+pub(crate) type DbKeySet = BTreeSet<(u64, Vec<u8>)>;
 
 /// A set of key names, and its estimated memory usage in bytes.
 #[derive(Debug, Default)]
-pub(crate) struct KeyNames(Keys, usize);
+pub(crate) struct KeyNames(DbKeySet, usize);
 
 impl KeyNames {
     /// Adds a key. Returns false if the set now exceeds its memory limit.
@@ -44,11 +44,11 @@ impl KeyNames {
         self.0.contains(&(db, key.to_vec()))
     }
 
-    pub(crate) fn keys(&self) -> &Keys {
+    pub(crate) fn keys(&self) -> &DbKeySet {
         &self.0
     }
 
-    pub(crate) fn into_keys(self) -> Keys {
+    pub(crate) fn into_keys(self) -> DbKeySet {
         self.0
     }
 }
@@ -157,7 +157,7 @@ impl KeyEventTracker {
     }
 
     /// The keys that have changed since the last call, and the number of events so far.
-    pub(crate) fn take(&self, shard: &SourceShard) -> (Keys, u64) {
+    pub(crate) fn take(&self, shard: &SourceShard) -> (DbKeySet, u64) {
         let mut changed = locked(&self.changed);
         (std::mem::take(&mut *changed).0, shard.received.load(SeqCst))
     }

@@ -15,7 +15,7 @@ use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encod
 use quorate_client::redis::transfer::{Transfer, skip_newlines};
 use quorate_resp::Value;
 
-use super::board::{ImportState, Retries, SourceShard, locked};
+use super::board::{ImportState, OutageRetry, SourceShard, locked};
 use super::spool::{Spool, unwritable};
 
 const ACK_EVERY: Duration = Duration::from_secs(1);
@@ -70,7 +70,7 @@ impl ReplicationLink {
         const ATTEMPTS: usize = 3;
         let mut attempt = 0;
         loop {
-            let (mut connection, answer) = Retries::run(|| self.ask(["?", "-1"], follows))?;
+            let (mut connection, answer) = OutageRetry::run(|| self.ask(["?", "-1"], follows))?;
             let (id, offset) = match answer.as_slice() {
                 [word, id, offset] if word == "FULLRESYNC" => (id, offset.parse().ok()),
                 _ => (&connection.addr, None),
@@ -108,7 +108,7 @@ impl ReplicationLink {
     /// Reconnects, and requests the commands after the last received offset.
     pub(crate) fn resume(&mut self) -> Outcome<Connection> {
         let mut untried = self.servers.len();
-        Retries::run(|| {
+        OutageRetry::run(|| {
             let (id, next) = (locked(&self.shard.id).clone(), self.shard.received.load(SeqCst) + 1);
             let asked = self.ask([&id, &next.to_string()], true);
             let (connection, answer) = asked.inspect_err(|_| self.servers.rotate_left(1))?;

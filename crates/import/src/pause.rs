@@ -143,7 +143,7 @@ pub(crate) fn check_rights(server: &Endpoint, reads_keys: bool) -> Outcome<()> {
 }
 
 /// The write pause on one shard of the source.
-pub(crate) struct Pause {
+pub(crate) struct WritePause {
     pub(crate) primary: Endpoint,
     /// The primary's reply to INFO replication, read after it was paused.
     info: Info,
@@ -151,7 +151,7 @@ pub(crate) struct Pause {
     notes: Vec<String>,
 }
 
-impl Pause {
+impl WritePause {
     /// Finds the primary of `servers`, and pauses its writes.
     pub(crate) fn begin(import_state: &ImportState, servers: &[Endpoint]) -> Outcome<Self> {
         let (primary, mut connection) = primary_of_any(servers)?;
@@ -270,7 +270,7 @@ fn pause(
 }
 
 /// What the user must know after a cut-over.
-pub(crate) fn notes(import_state: &ImportState, pauses: Vec<Pause>) -> Vec<String> {
+pub(crate) fn notes(import_state: &ImportState, pauses: Vec<WritePause>) -> Vec<String> {
     let paused = locked(&import_state.paused);
     let addrs: Vec<_> = paused.iter().flatten().map(|server| server.addr.as_str()).collect();
     let paused = (!addrs.is_empty()).then(|| {

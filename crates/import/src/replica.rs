@@ -21,7 +21,7 @@ use super::dumps::DumpFetcher;
 use super::files::{InputFile, failed};
 use super::link::ReplicationLink;
 use super::options::Options;
-use super::pause::{self, Pause};
+use super::pause::{self, WritePause};
 use super::record::{Position, ProgressRecord};
 use super::rewrite;
 use super::routes::Routes;
@@ -373,9 +373,9 @@ impl Source for ReplicaSource<'_> {
             self.compare_before_pause(target)?;
         }
         say("pausing writes on the source");
-        let begin = |at| Pause::begin(self.import_state, &self.link(at)?.servers);
+        let begin = |at| WritePause::begin(self.import_state, &self.link(at)?.servers);
         let mut pauses = self.import_state.each(self.shards.len(), begin)?;
-        if !pauses.iter().all(Pause::is_certain) {
+        if !pauses.iter().all(WritePause::is_certain) {
             // Only a comparison of all keys can notice a client that continues to write.
             self.unverified.add_all();
         }

@@ -18,7 +18,7 @@ use super::compare::KeyComparer;
 use super::dumps::DumpFetcher;
 use super::events::KeyEventTracker;
 use super::options::Options;
-use super::pause::{self, Pause};
+use super::pause::{self, WritePause};
 use super::record::{Position, ProgressRecord};
 use super::servers::SourceTopology;
 use super::sink::Sink as _;
@@ -168,7 +168,7 @@ impl Source for ScanSource<'_> {
         self.is_pausing.store(true, SeqCst);
         let mut pauses = Vec::new();
         for server in self.servers.firsts() {
-            let pause = Pause::begin(self.import_state, std::slice::from_ref(server))?;
+            let pause = WritePause::begin(self.import_state, std::slice::from_ref(server))?;
             // A replica publishes the event for a write only after it has received the write.
             if pause.primary.addr != server.addr {
                 pause.await_replica(server)?;

@@ -14,7 +14,7 @@ use quorate_client::redis::connection::{
 };
 use quorate_resp::Value;
 
-use super::board::Retries;
+use super::board::OutageRetry;
 use super::dumps;
 use super::mapping::Mapping;
 use super::record::ProgressRecord;
@@ -113,7 +113,7 @@ impl TargetClient {
         &mut self,
         mut work: impl FnMut(&mut Connection) -> Outcome<T>,
     ) -> Outcome<T> {
-        Retries::run(|| self.connection().and_then(&mut work).inspect_err(|_| self.leave()))
+        OutageRetry::run(|| self.connection().and_then(&mut work).inspect_err(|_| self.leave()))
     }
 
     /// Sends `count` encoded read `commands`, and returns their replies.

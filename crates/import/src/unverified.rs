@@ -10,7 +10,7 @@ use quorate_api::limits::KEY_BYTES_MAX;
 
 use super::board::locked;
 use super::commands::{self, Command, SourceKind, is};
-use super::events::{KeyNames, Keys};
+use super::events::{DbKeySet, KeyNames};
 use super::mapping::KeyFilter;
 
 /// The commands that can change keys without naming them.
@@ -23,12 +23,12 @@ pub(crate) struct UnverifiedKeys(Mutex<Option<KeyNames>>);
 
 impl UnverifiedKeys {
     /// Empties the set, and returns its keys, or `None` for all keys. The caller must compare them.
-    pub(crate) fn take(&self) -> Option<Keys> {
+    pub(crate) fn take(&self) -> Option<DbKeySet> {
         locked(&self.0).replace(KeyNames::default()).map(KeyNames::into_keys)
     }
 
     /// Returns a copy of the keys, or `None` for all keys.
-    pub(crate) fn keys(&self) -> Option<Keys> {
+    pub(crate) fn keys(&self) -> Option<DbKeySet> {
         locked(&self.0).as_ref().map(|names| names.keys().clone())
     }
 

@@ -22,7 +22,7 @@ use quorate_client::redis::connection::Endpoint;
 use super::board::{COMPARED, ImportState};
 use super::compare::{CLOCKS_MS, KeyComparer};
 use super::dumps::{self, DumpFetcher};
-use super::events::Keys;
+use super::events::DbKeySet;
 use super::options::Options;
 use super::pause;
 use super::source::Source;
@@ -123,7 +123,7 @@ impl<'a> Verifier<'a> {
 
     fn round(
         &mut self,
-        mut keys: Keys,
+        mut keys: DbKeySet,
         unverified: &UnverifiedKeys,
         comparison: &mut KeyComparer,
     ) -> Outcome<()> {
@@ -152,7 +152,7 @@ impl<'a> Verifier<'a> {
     /// number of compared keys that `before_pause` returned.
     pub(crate) fn compare_rest(
         &mut self,
-        keys: Keys,
+        keys: DbKeySet,
         scanned: u64,
         comparison: &mut KeyComparer,
     ) -> Outcome<()> {
@@ -165,7 +165,7 @@ impl<'a> Verifier<'a> {
     }
 
     /// Compares `keys`, each of which may be on any shard or on none.
-    fn compare_keys(&mut self, keys: Keys, comparison: &mut KeyComparer) -> Outcome<()> {
+    fn compare_keys(&mut self, keys: DbKeySet, comparison: &mut KeyComparer) -> Outcome<()> {
         self.import_state.begin(COMPARED, Unit::Keys, keys.len() as u64);
         // A sample could leave out a key that is known to differ.
         let keys_max = std::mem::replace(&mut comparison.keys_max, u64::MAX);

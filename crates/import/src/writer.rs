@@ -15,7 +15,7 @@ use quorate_client::redis::connection::Connection;
 use quorate_resp::Value;
 
 use super::blocks::CommandBlock;
-use super::board::{Retries, SourceShard, locked};
+use super::board::{OutageRetry, SourceShard, locked};
 use super::chains::Checkpoint;
 use super::record::{Position, ProgressRecord};
 use super::routes::{Route, Routes};
@@ -53,7 +53,7 @@ impl<'a> Writer<'a> {
 
     /// Writes all of `blocks`; returns the last step and its record.
     pub(crate) fn run(mut self, blocks: &Receiver<CommandBlock>) -> Outcome<Checkpoint> {
-        let mut retries = Retries::default();
+        let mut retries = OutageRetry::default();
         loop {
             if self.flying.is_empty() {
                 let Ok(block) = blocks.recv() else {
@@ -74,7 +74,7 @@ impl<'a> Writer<'a> {
                 self.catch_up()?;
             }
             if self.step != step {
-                retries = Retries::default();
+                retries = OutageRetry::default();
             }
         }
     }

@@ -42,10 +42,10 @@ pub mod snapshot;
 mod testing;
 
 pub use commands::read_set::{
-    Access, depends_only_on_its_keys, leaves_keys_known, reads_elements, reads_only_named_keys,
-    written_keys,
+    RecordAccess, depends_only_on_its_keys, leaves_keys_known, reads_elements,
+    reads_only_named_keys, written_keys,
 };
-pub use context::awaited::{AwaitedType, BlockedOn};
+pub use context::awaited::{AwaitedType, BlockCondition};
 pub use context::budget::{ReadBudget, reply_too_large};
 pub use context::patience::BlockTimeout;
 pub use generic::scan::{cursor_of_slot, is_before_cursor, slot_of_cursor};

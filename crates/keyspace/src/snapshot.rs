@@ -21,9 +21,9 @@ mod stream;
 use quorate_engine::EngineError;
 
 pub use counts::{CountsReader, DatabaseCounts, GroupCounts, KeyCounts};
-pub use export::{Export, ExportSummary, export};
+pub use export::{ExportSummary, SnapshotExporter, export};
 pub use merge::{OmittedData, SnapshotMerger};
-pub use restore::{Restore, work_off};
+pub use restore::{SnapshotRestorer, work_off};
 pub use sieve::{PartSink, StreamPart, StreamSplitter};
 pub use stream::{RecordSink, StreamReader, StreamRecord, StreamWriter};
 

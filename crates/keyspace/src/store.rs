@@ -344,8 +344,8 @@ impl Store {
         Ok(())
     }
 
-    /// Marks the record just put at `place` as plain, if it has no expiring fields and no records of
-    /// elements. The next write can then replace it without reading it.
+    /// Marks the record just put at `place` as plain, if it has no expiring fields and no records
+    /// of elements. The next write can then replace it without reading it.
     fn mark(&mut self, place: &KeyLocation<'_>, new: RecordSummary) {
         if new == RecordSummary::plain(new.expire_ms()) {
             self.engine.mark_plain(place.meta.as_slice(), new.expire_ms());

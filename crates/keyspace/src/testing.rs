@@ -16,7 +16,7 @@ use crate::layout::list_reply::ListFormat;
 use crate::layout::record::Record;
 use crate::layout::revision::EntryContext;
 use crate::layout::{slot, space, system_space};
-use crate::snapshot::{Restore, export};
+use crate::snapshot::{SnapshotRestorer, export};
 use crate::types::dictionary::CollectionMeta;
 use crate::types::sorted_set::fences::FENCES_MAX;
 use crate::types::{list, packed};
@@ -189,7 +189,7 @@ pub(crate) fn play_on(mut play: TestKeyspace, lines: &[(&str, &str)]) {
     }
     audit(&play.keyspace);
     let stream = play.snapshot();
-    let mut restore = Restore::new(engine());
+    let mut restore = SnapshotRestorer::new(engine());
     restore.feed(&stream).expect("fed");
     let restored = restore.finish().expect("restored");
     assert_eq!(restored.digest(), play.keyspace.digest());

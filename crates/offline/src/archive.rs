@@ -10,7 +10,7 @@ pub use quorate_consensus::log::LogEntry;
 #[doc(hidden)]
 pub use quorate_consensus::planted;
 use quorate_engine::{EngineError, EngineKind};
-use quorate_keyspace::snapshot::{Restore, StreamPart};
+use quorate_keyspace::snapshot::{SnapshotRestorer, StreamPart};
 use quorate_keyspace::{Keyspace, RdbExportError};
 use quorate_node::FORMATS;
 pub use quorate_node::backup::EntryReader;
@@ -52,7 +52,7 @@ impl ReplayState {
     ) -> Result<Self, RestoreError> {
         let kind = engine_dir.map_or(EngineKind::Memory, |_| EngineKind::Disk);
         let engine = factory_of(kind).fresh(engine_dir.unwrap_or(Path::new("")));
-        let mut restore = Restore::new(engine.map_err(failed)?);
+        let mut restore = SnapshotRestorer::new(engine.map_err(failed)?);
         while let Some(raw) = block_reader.block()? {
             restore.feed(&raw).map_err(told)?;
             progress(block_reader.file_bytes());

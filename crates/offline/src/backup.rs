@@ -35,7 +35,7 @@ pub use quorate_node::shards::cluster_of_shard;
 use quorate_node::shards::{delete, directory_of, shards_in};
 use quorate_node::{Config, IdentityError};
 
-pub use self::unsharded::Omissions;
+pub use self::unsharded::OmittedContents;
 pub use crate::census::{BackupCounts, ShardCounts, census, key_counts};
 use crate::new_state::{PIECE_BYTES, StateWriter};
 use crate::{fresh_log, owners};
@@ -83,7 +83,7 @@ impl VerifiedBackup {
 
 /// A summary of a backup whose checksums are valid. Its records have not been decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CheckedBackup {
+pub struct ChecksummedBackup {
     /// The backup's header.
     pub header: Header,
     /// The number of shards, or 0 if the backup is unsharded.
@@ -104,7 +104,7 @@ pub struct RestoreSummary {
     /// The log index from which the new cluster continues.
     pub index: Index,
     /// The contents of the backup that the new cluster cannot have, because its shards were merged.
-    pub omissions: Omissions,
+    pub omissions: OmittedContents,
 }
 
 /// What a restore does with the shards of a backup. Has no effect on an unsharded backup.
@@ -200,12 +200,17 @@ pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
 ///
 /// # Errors
 /// [`BackupError`].
-pub fn check(input: &mut dyn Read) -> Result<CheckedBackup, BackupError> {
+pub fn check(input: &mut dyn Read) -> Result<ChecksummedBackup, BackupError> {
     let mut block_reader = BlockReader::new(input)?;
     while block_reader.next_shard()? {}
     let (file_bytes, raw_bytes) = (block_reader.file_bytes(), block_reader.raw_bytes());
     let contents = block_reader.contents();
-    Ok(CheckedBackup { header: contents.header, shards: contents.count(), file_bytes, raw_bytes })
+    Ok(ChecksummedBackup {
+        header: contents.header,
+        shards: contents.count(),
+        file_bytes,
+        raw_bytes,
+    })
 }
 
 /// Reads a whole backup and verifies its contents as a restore would. Needs little memory for a
@@ -414,7 +419,7 @@ async fn restore_as(
         verified,
         cluster,
         index: Index(first.index),
-        omissions: Omissions::default(),
+        omissions: OmittedContents::default(),
     })
 }
 

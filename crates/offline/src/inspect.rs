@@ -38,7 +38,7 @@ fn unreadable(error: impl std::fmt::Display) -> InspectError {
 
 /// The identity of the node that owns a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owner {
+pub struct DirectoryOwner {
     /// The node's name.
     pub id: String,
     /// The node's member ID, or 0 if the node has not joined a cluster.
@@ -53,7 +53,7 @@ pub struct Owner {
     pub removed: bool,
 }
 
-impl Owner {
+impl DirectoryOwner {
     fn of(env: &Env, dir: &Path, identity: Identity) -> Result<Self, InspectError> {
         let (removed, shards) = (identity.has_ended(), shards_in(&*env.disk, dir));
         let (Identity { name, node, cluster, shard, .. }, shards) =
@@ -81,7 +81,7 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSummary {
     /// The node that owns the log.
-    pub owner: Owner,
+    pub owner: DirectoryOwner,
     /// The number of segment files.
     pub segments: u64,
     /// The total size of the segments in bytes.
@@ -109,7 +109,7 @@ pub struct LogSummary {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotSummary {
     /// The node that owns the snapshot.
-    pub owner: Owner,
+    pub owner: DirectoryOwner,
     /// The snapshot file, or the disk engine's directory.
     pub file: PathBuf,
     /// The size on disk in bytes.
@@ -130,7 +130,7 @@ pub struct SnapshotSummary {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineSummary {
     /// The node that owns the state.
-    pub owner: Owner,
+    pub owner: DirectoryOwner,
     /// The name of the node's storage engine.
     pub engine: &'static str,
     /// The last index included in the snapshot or disk engine from which the state was loaded.
@@ -157,7 +157,7 @@ pub struct EngineSummary {
 /// A data directory that stays locked against other processes until this value is dropped.
 struct LockedDirectory {
     env: Env,
-    owner: Owner,
+    owner: DirectoryOwner,
     engine: EngineKind,
     _lock: Box<dyn DirLock>,
 }
@@ -173,7 +173,7 @@ fn hold(env: &Env, dir: &Path) -> Result<LockedDirectory, InspectError> {
         _ => unreadable(format!("{}: {error}", text())),
     })?;
     let identity = look(&env, dir)?;
-    let (engine, owner) = (identity.engine, Owner::of(&env, dir, identity)?);
+    let (engine, owner) = (identity.engine, DirectoryOwner::of(&env, dir, identity)?);
     Ok(LockedDirectory { engine, owner, env, _lock: lock })
 }
 
@@ -187,11 +187,11 @@ fn look(env: &Env, dir: &Path) -> Result<Identity, InspectError> {
 ///
 /// # Errors
 /// The directory is unreadable or damaged.
-pub fn owner(env: &Env, dir: &Path) -> Result<Option<Owner>, InspectError> {
+pub fn owner(env: &Env, dir: &Path) -> Result<Option<DirectoryOwner>, InspectError> {
     if !identity::is_there(&*env.disk, dir).map_err(unreadable)? {
         return Ok(None);
     }
-    Owner::of(env, dir, look(env, dir)?).map(Some)
+    DirectoryOwner::of(env, dir, look(env, dir)?).map(Some)
 }
 
 impl LockedDirectory {

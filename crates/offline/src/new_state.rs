@@ -9,7 +9,7 @@ use quorate_consensus::snapshot::{SnapshotError, SnapshotStore, SnapshotWriter};
 use quorate_engine::{EngineError, EngineFactory, EngineKind, View};
 use quorate_env::Env;
 use quorate_keyspace::Keyspace;
-use quorate_keyspace::snapshot::{Export, Restore, RestoreError};
+use quorate_keyspace::snapshot::{RestoreError, SnapshotExporter, SnapshotRestorer};
 use quorate_node::directory::{ENGINE_DIR, GROUP, note_of};
 
 /// The number of bytes per write.
@@ -23,7 +23,7 @@ pub(crate) struct StateWriter {
 
 enum StateSink {
     File(SnapshotStore, Box<SnapshotWriter>),
-    Engine(Box<Restore>),
+    Engine(Box<SnapshotRestorer>),
 }
 
 fn failed(error: SnapshotError) -> RestoreError {
@@ -42,7 +42,9 @@ impl StateWriter {
         mark: SnapshotMetadata,
     ) -> Result<Self, RestoreError> {
         let target = if factory.kind() == EngineKind::Disk {
-            StateSink::Engine(Box::new(Restore::new(factory.fresh(&dir.join(ENGINE_DIR))?)))
+            StateSink::Engine(Box::new(SnapshotRestorer::new(
+                factory.fresh(&dir.join(ENGINE_DIR))?,
+            )))
         } else {
             let dir = dir.join("snapshots");
             let store = SnapshotStore::open(Arc::clone(&env.disk), &dir, GROUP).map_err(failed)?;
@@ -136,7 +138,7 @@ fn fill(
     view: Box<dyn View>,
     report_fn: &mut dyn FnMut(u64),
 ) -> Result<(), RestoreError> {
-    let mut export = Export::new(view);
+    let mut export = SnapshotExporter::new(view);
     let mut piece = Vec::new();
     let mut written = 0;
     loop {

@@ -409,7 +409,8 @@ impl StoredState {
         now_ms: u64,
     ) -> Result<SnapshotMetadata, RecoverError> {
         let (index, term) = self.jump();
-        let note = RecoveredFrom { cluster: self.identity.cluster, last: self.last, into: cluster };
+        let note =
+            RecoveryOrigin { cluster: self.identity.cluster, last: self.last, into: cluster };
         let catalog = self.machine.catalog();
         let taken_over = takes_over.then(|| {
             // Include this node's address: the directory may be a copy of a running node's.
@@ -430,13 +431,13 @@ impl StoredState {
 }
 
 /// The record of its origin that a recovered cluster stores in its state.
-struct RecoveredFrom {
+struct RecoveryOrigin {
     cluster: ClusterId,
     last: (Index, Term),
     into: ClusterId,
 }
 
-impl RecoveredFrom {
+impl RecoveryOrigin {
     fn encode(&self) -> Bytes {
         let mut out = vec![1];
         for number in [self.cluster.0, self.last.0.0, self.last.1.0, self.into.0] {

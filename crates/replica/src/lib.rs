@@ -26,7 +26,7 @@ pub use context::lanes::WorkerThreads;
 pub use context::links::{FramePayloadWriter, Transport};
 pub use context::listeners::{PubSubQueryFn, SubscriberCounts};
 pub use context::local::ReplicaContext;
-pub use context::memory_share::scale::ByteShare;
+pub use context::memory_share::scale::ByteContribution;
 pub use context::memory_share::{NodeMemoryUsage, NodeUsageCounters};
 pub use context::session::SharedSession;
 pub use context::settings::Settings;

@@ -270,7 +270,7 @@ impl Replica {
     }
 
     /// Reports the commands that scripts call to `tap`, which observes the node's traffic.
-    pub fn set_tap(&mut self, tap: quorate_api::traffic::Tap) {
+    pub fn set_tap(&mut self, tap: quorate_api::traffic::TrafficTap) {
         self.scripts.shared.tap = tap;
     }
 

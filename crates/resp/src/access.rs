@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_api::acl::{
-    AclVersion, Caller, Credentials, DEFAULT_USER, Denied, ReadableKeys, StoredUser,
+    AclDenial, AclVersion, Caller, Credentials, DEFAULT_USER, ReadableKeys, StoredUser,
 };
 use quorate_api::{Args, CommandId, OwnedArgs, Spec, TopicKind, search};
 use quorate_env::clock::Sleep;
@@ -165,12 +165,12 @@ impl AuthState {
     }
 
     /// Returns the permission that the user is missing for this command, if any.
-    pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
+    pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<AclDenial> {
         match &self.who {
             // SAVE, BGSAVE and the related commands share the ID of SYNC, and have no permission
             // bit of their own, so check them by name.
             AuthUser::Known(known) if spec.id == CommandId::Sync && spec.name != "SYNC" => {
-                (!known.user.may_administer_with(spec.name)).then_some(Denied::Command)
+                (!known.user.may_administer_with(spec.name)).then_some(AclDenial::Command)
             }
             AuthUser::Known(known) if self.free_at == 0 => known.user.check(spec, args).err(),
             AuthUser::Stranger | AuthUser::Implied | AuthUser::Unlocked | AuthUser::Known(_) => {

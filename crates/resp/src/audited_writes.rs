@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use quorate_api::acl::AclVersion;
-use quorate_api::audit::{Audit, OpenRecord, Outcome, Record, Sender};
+use quorate_api::audit::{Audit, Outcome, PendingRecord, Record, Sender};
 use quorate_api::delivery::Recipient;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, CommandId, Consistency, Error, Reply, Session, Transaction};
@@ -35,12 +35,12 @@ struct AuditedSession {
 }
 
 enum PendingAudit {
-    Command(OpenRecord),
-    Multi(Vec<OpenRecord>),
+    Command(PendingRecord),
+    Multi(Vec<PendingRecord>),
 }
 
 impl AuditedSession {
-    fn begin(&self, Call { spec, db, args, .. }: Call<'_>) -> OpenRecord {
+    fn begin(&self, Call { spec, db, args, .. }: Call<'_>) -> PendingRecord {
         let has_own_record = matches!(
             spec.id,
             CommandId::AclPut
@@ -49,7 +49,7 @@ impl AuditedSession {
                 | CommandId::EvictionSet
         );
         if has_own_record || !spec.asked_for(args).is_write() {
-            return OpenRecord::default();
+            return PendingRecord::default();
         }
         self.audit.begin_write(|| Record::of_write(spec, db, args).by(self.profile.actor()))
     }

@@ -29,7 +29,7 @@ const DIRECTIONS: [&str; 9] = [
 
 /// The effect of a network partition on this node, in order of severity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Partition {
+pub(crate) enum PartitionState {
     /// The node has a leader, or its group has no other node to fail over to.
     #[default]
     None,
@@ -39,7 +39,7 @@ pub(crate) enum Partition {
     Isolated,
 }
 
-impl Partition {
+impl PartitionState {
     fn of(topology: &Topology) -> Self {
         match topology.own_group() {
             Some(group) if !group.followers.is_empty() && topology.is_cut_off => {
@@ -55,10 +55,10 @@ impl PerThreadServer {
     /// the node is partitioned. Call this after each change, and repeatedly during a partition.
     pub fn topology_changed(&self) {
         let topology = self.api().topology();
-        let partition = Partition::of(&topology);
+        let partition = PartitionState::of(&topology);
         self.partition.set(partition);
         self.publish_controls();
-        if partition != Partition::None {
+        if partition != PartitionState::None {
             let clients = self.shared.registry.all();
             clients.iter().for_each(|profile| disconnect_if_unaware(profile, partition));
         }
@@ -81,7 +81,7 @@ impl PerThreadServer {
     ///
     /// Pending replies are sent first, so that a client with no other address still learns the
     /// cause. Called when a command has failed, and when the client has published a message.
-    pub(crate) fn disconnect_at(&self, partition: Partition, profile: &ClientInfo) {
+    pub(crate) fn disconnect_at(&self, partition: PartitionState, profile: &ClientInfo) {
         if self.partition.get() >= partition && !has_chosen_stale_reads(profile) {
             profile.dismiss();
         }
@@ -95,7 +95,7 @@ fn has_chosen_stale_reads(profile: &ClientInfo) -> bool {
 
 /// Closes a blocked, subscribed or publishing connection that `partition` affects. Such a client
 /// would never receive an error that reveals the partition.
-fn disconnect_if_unaware(profile: &ClientInfo, partition: Partition) {
+fn disconnect_if_unaware(profile: &ClientInfo, partition: PartitionState) {
     if has_chosen_stale_reads(profile) {
         return;
     }
@@ -107,7 +107,7 @@ fn disconnect_if_unaware(profile: &ClientInfo, partition: Partition) {
     if profile.in_wait.get() {
         profile.unblocked.set(profile.unblocked.get().or(Some(UnblockMode::Close)));
         profile.wake();
-    } else if uses_pubsub && partition == Partition::Isolated {
+    } else if uses_pubsub && partition == PartitionState::Isolated {
         profile.dismiss();
     }
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::audit::Audit;
-use quorate_api::traffic::Tap;
+use quorate_api::traffic::TrafficTap;
 use quorate_api::versioned::first;
 use quorate_api::{Consistency, Session};
 use quorate_env::Env;
@@ -61,7 +61,7 @@ pub struct ThreadContext {
     is_unlocked: bool,
     password: Option<String>,
     audit: Audit,
-    tap: Tap,
+    tap: TrafficTap,
     consistency: Consistency,
 }
 

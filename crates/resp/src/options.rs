@@ -9,7 +9,7 @@ use quorate_api::Consistency;
 use quorate_api::audit::Audit;
 use quorate_api::buffers::Pool;
 use quorate_api::limits::CONNECTIONS_MAX;
-use quorate_api::traffic::Tap;
+use quorate_api::traffic::TrafficTap;
 use quorate_env::net::Certificate;
 
 /// Validates a setting's new value without changing anything. An error describes the valid values
@@ -115,7 +115,7 @@ pub struct Options {
     /// The audit log.
     pub audit: Audit,
     /// Passes client requests to observers, such as `quorate shard plan`, that analyze traffic.
-    pub tap: Tap,
+    pub tap: TrafficTap,
     /// The node's memory pool for requests and replies.
     pub buffers: Pool,
     /// Provides the TLS certificates that INFO describes.
@@ -136,7 +136,7 @@ impl Default for Options {
             facts: Vec::new(),
             consistency: Consistency::Linearizable,
             audit: Audit::default(),
-            tap: Tap::default(),
+            tap: TrafficTap::default(),
             buffers: Pool::default(),
             certificates: None,
         }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::audit::OpenRecord;
+use quorate_api::audit::PendingRecord;
 use quorate_api::channels::ReplyFuture;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, UNREAD_BYTES_FREE};
 use quorate_api::tracking::{Invalidation, Invalidations};
@@ -73,7 +73,7 @@ pub(crate) enum ResponseAction {
     User { of: CommandStatsIndex, request: Box<PendingSetUser>, muted: bool },
     /// The response to ACL DELUSER or a cluster-wide CONFIG SET, which completes the audit
     /// `record`.
-    Change { of: CommandStatsIndex, record: OpenRecord, muted: bool },
+    Change { of: CommandStatsIndex, record: PendingRecord, muted: bool },
     /// The response to a separate check that some watched keys are unchanged. If the check has
     /// failed, so does the EXEC of the next [`ResponseAction::Multi`].
     WatchCheck,

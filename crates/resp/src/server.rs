@@ -20,11 +20,11 @@ use tokio::sync::watch;
 
 use crate::atomic::{AtomicTime, ThreadSafeCell};
 use crate::commands::pause::state::ClientPause;
-use crate::commands::save::Saver;
+use crate::commands::save::RdbSaver;
 use crate::denials::AclLog;
 use crate::diagnostics::Diagnostics;
 use crate::diagnostics::hot_keys::HotKeySampler;
-use crate::failover::Partition;
+use crate::failover::PartitionState;
 use crate::fronts::sharing::MainThreadSnapshot;
 use crate::fronts::{ConnectionThreadApi, ThreadHandle};
 use crate::options::{CertificateProvider, ConfigParameter, Options, RaiseFileLimitFn};
@@ -98,7 +98,7 @@ pub struct PerThreadServer {
     /// Incremented whenever the ACL users change. Never 0.
     pub(crate) users_version: Cell<u64>,
     pub(crate) audit: Audit,
-    pub(crate) tap: quorate_api::traffic::Tap,
+    pub(crate) tap: quorate_api::traffic::TrafficTap,
     /// The node's default consistency level for reads.
     pub(crate) consistency: Consistency,
     pub(crate) unauthenticated: UnauthenticatedClients,
@@ -110,7 +110,7 @@ pub struct PerThreadServer {
     pub(crate) announced: RefCell<Option<Group>>,
     /// How a network partition affects this node, which determines the clients that must fail over.
     /// Updated by [`PerThreadServer::topology_changed`].
-    pub(crate) partition: Cell<Partition>,
+    pub(crate) partition: Cell<PartitionState>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<CertificateProvider>,
     /// 40 random hexadecimal digits, new after each start.
@@ -127,7 +127,7 @@ pub struct PerThreadServer {
     pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
     pub(crate) pause: Cell<Option<ClientPause>>,
     /// `None` unless [`PerThreadServer::enable_saves`] was called.
-    pub(crate) saver: RefCell<Option<Rc<Saver>>>,
+    pub(crate) saver: RefCell<Option<Rc<RdbSaver>>>,
     pub(crate) is_shutdown_requested: watch::Sender<bool>,
     pub(crate) draining: Cell<bool>,
     /// False once the node is known to have loaded its data.

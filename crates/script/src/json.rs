@@ -25,7 +25,7 @@ pub(crate) struct Cjson {
     pub(crate) run: Rc<RunState>,
 }
 
-type Method = fn(&Lua, &Cjson, &[Value]) -> mlua::Result<Variadic<Value>>;
+type CjsonFn = fn(&Lua, &Cjson, &[Value]) -> mlua::Result<Variadic<Value>>;
 
 /// Creates a `cjson` library table that uses the settings in `cjson`.
 pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
@@ -61,7 +61,7 @@ pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
 }
 
 /// Adds the functions that get and set the settings.
-fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> {
+fn settings(add: &dyn Fn(&str, CjsonFn) -> mlua::Result<()>) -> mlua::Result<()> {
     add("encode_sparse_array", sparse)?;
     add("encode_max_depth", |lua, cjson, args| {
         change(lua, &cjson.settings, args, "encode_max_depth", (1, i32::MAX), |it| {

@@ -25,7 +25,7 @@ const INTEGER_BYTES_MAX: usize = 32;
 
 /// One item of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Item {
+enum FormatItem {
     Integer {
         signed: bool,
     },
@@ -39,7 +39,7 @@ enum Item {
 }
 
 /// A parser for a format string, with the options that the format has set so far.
-struct Format<'a> {
+struct FormatParser<'a> {
     lua: &'a Lua,
     meter: &'a ResourceMeter,
     function: &'static str,
@@ -48,7 +48,7 @@ struct Format<'a> {
     alignment: usize,
 }
 
-impl<'a> Format<'a> {
+impl<'a> FormatParser<'a> {
     fn new(lua: &'a Lua, run: &'a RunState, function: &'static str, rest: &'a [u8]) -> Self {
         Self { lua, meter: &run.meter, function, rest, big_endian: false, alignment: 1 }
     }
@@ -68,12 +68,13 @@ impl<'a> Format<'a> {
     }
 
     /// The next item, its size, and the padding that aligns it after `length` bytes.
-    fn next(&mut self, length: usize) -> mlua::Result<Option<(Item, usize, usize)>> {
+    fn next(&mut self, length: usize) -> mlua::Result<Option<(FormatItem, usize, usize)>> {
         // The format is a C string: it ends at a zero byte.
         while let Some((option @ 1.., rest)) = self.rest.split_first() {
             self.meter.charge(self.lua, VALUE_STEPS)?;
             self.rest = rest;
-            let integer = |bytes| (Item::Integer { signed: option.is_ascii_lowercase() }, bytes);
+            let integer =
+                |bytes| (FormatItem::Integer { signed: option.is_ascii_lowercase() }, bytes);
             let (item, size) = match option {
                 b'b' | b'B' => integer(1),
                 b'h' | b'H' => integer(2),
@@ -88,18 +89,18 @@ impl<'a> Format<'a> {
                     }
                     integer(bytes)
                 }
-                b'x' => (Item::Padding, 1),
-                b'f' => (Item::Float, 4),
-                b'd' => (Item::Double, 8),
-                b's' => (Item::Line, 0),
-                b'c' => (Item::Text, self.number(1)?),
+                b'x' => (FormatItem::Padding, 1),
+                b'f' => (FormatItem::Float, 4),
+                b'd' => (FormatItem::Double, 8),
+                b's' => (FormatItem::Line, 0),
+                b'c' => (FormatItem::Text, self.number(1)?),
                 _ => {
                     self.option(*option)?;
                     continue;
                 }
             };
             let unit = size.min(self.alignment);
-            let aligned = unit.is_power_of_two() && item != Item::Text;
+            let aligned = unit.is_power_of_two() && item != FormatItem::Text;
             let padding = if aligned { length.next_multiple_of(unit) - length } else { 0 };
             return Ok(Some((item, size, padding)));
         }
@@ -151,7 +152,7 @@ impl<'a> Format<'a> {
 fn pack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<LuaString> {
     const NAME: &str = "pack";
     let template = text(lua, args, 0, NAME)?;
-    let mut format = Format::new(lua, run, NAME, &template);
+    let mut format = FormatParser::new(lua, run, NAME, &template);
     let mut out = Vec::new();
     let mut position = 1;
     while let Some((item, size, padding)) = format.next(out.len())? {
@@ -161,23 +162,23 @@ fn pack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<LuaString> {
         run.meter.reserve(lua, &mut out, padding + size.min(INTEGER_BYTES_MAX))?;
         out.resize(out.len() + padding, 0);
         match item {
-            Item::Padding => {
+            FormatItem::Padding => {
                 out.push(0);
                 continue;
             }
-            Item::Integer { .. } => {
+            FormatItem::Integer { .. } => {
                 let number = integer(number(lua, args, position, NAME)?);
                 format.put(&mut out, &number.to_le_bytes(), size);
             }
             #[allow(clippy::cast_possible_truncation, reason = "that is what the format asks for")]
-            Item::Float => {
+            FormatItem::Float => {
                 let number = number(lua, args, position, NAME)? as f32;
                 format.put(&mut out, &number.to_le_bytes(), size);
             }
-            Item::Double => {
+            FormatItem::Double => {
                 format.put(&mut out, &number(lua, args, position, NAME)?.to_le_bytes(), size);
             }
-            Item::Text | Item::Line => {
+            FormatItem::Text | FormatItem::Line => {
                 let text = text(lua, args, position, NAME)?;
                 let wanted = if size == 0 { text.len() } else { size };
                 let Some(text) = text.get(..wanted) else {
@@ -185,7 +186,7 @@ fn pack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<LuaString> {
                 };
                 run.meter.reserve(lua, &mut out, text.len() + 1)?;
                 out.extend_from_slice(text);
-                out.extend((item == Item::Line).then_some(0));
+                out.extend((item == FormatItem::Line).then_some(0));
             }
         }
         position += 1;
@@ -218,14 +219,14 @@ fn unpack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<Variadic<Va
         return Err(RaisedError::argument(lua, 3, NAME, "offset must be 1 or greater"));
     };
     let short = || RaisedError::argument(lua, 2, NAME, "data string too short");
-    let mut format = Format::new(lua, run, NAME, &template);
+    let mut format = FormatParser::new(lua, run, NAME, &template);
     let mut values = Vec::new();
     while let Some((item, mut size, padding)) = format.next(at)? {
         if values.len() >= RESULTS_MAX {
             return Err(RaisedError::text(lua, "stack overflow (too many results)"));
         }
         at += padding;
-        if item == Item::Text && size == 0 {
+        if item == FormatItem::Text && size == 0 {
             let Some(Value::Number(given)) = values.pop() else {
                 return Err(RaisedError::text(lua, "format 'c0' needs a previous size"));
             };
@@ -234,17 +235,17 @@ fn unpack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<Variadic<Va
         let rest = data.get(at..).ok_or_else(short)?;
         let bytes = rest.get(..size).ok_or_else(short)?;
         match item {
-            Item::Padding => {}
-            Item::Integer { signed } => {
+            FormatItem::Padding => {}
+            FormatItem::Integer { signed } => {
                 values.push(Value::Number(read(format.bits(bytes), size, signed)));
             }
-            Item::Float => {
+            FormatItem::Float => {
                 let bits = u32::try_from(format.bits(bytes)).map_err(|_| short())?;
                 values.push(Value::Number(f64::from(f32::from_bits(bits))));
             }
-            Item::Double => values.push(Value::Number(f64::from_bits(format.bits(bytes)))),
-            Item::Text => values.push(Value::String(run.meter.string(lua, bytes)?)),
-            Item::Line => {
+            FormatItem::Double => values.push(Value::Number(f64::from_bits(format.bits(bytes)))),
+            FormatItem::Text => values.push(Value::String(run.meter.string(lua, bytes)?)),
+            FormatItem::Line => {
                 let Some(end) = memchr::memchr(0, rest) else {
                     return Err(RaisedError::text(lua, "unfinished string in data"));
                 };
@@ -272,14 +273,14 @@ fn read(low: u64, size: usize, signed: bool) -> f64 {
 fn size(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<usize> {
     const NAME: &str = "size";
     let template = text(lua, args, 0, NAME)?;
-    let mut format = Format::new(lua, run, NAME, &template);
+    let mut format = FormatParser::new(lua, run, NAME, &template);
     let mut length = 0;
     while let Some((item, size, padding)) = format.next(length)? {
         match item {
-            Item::Line => {
+            FormatItem::Line => {
                 return Err(RaisedError::argument(lua, 1, NAME, "option 's' has no fixed size"));
             }
-            Item::Text if size == 0 => {
+            FormatItem::Text if size == 0 => {
                 return Err(RaisedError::argument(lua, 1, NAME, "option 'c0' has no fixed size"));
             }
             _ => length += padding + size,

@@ -13,7 +13,7 @@ use crate::terms::encode_number;
 use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
 use crate::{
-    Document, Field, FieldKind, SearchRequest, Sortable, Statistics, WorkBudget, matching,
+    Document, Field, FieldKind, SearchRequest, SortableMode, Statistics, WorkBudget, matching,
 };
 
 /// One document in the reply to a search.
@@ -213,7 +213,7 @@ fn sort_value(
         return Ok(value.number(work)?.map(|number| encode_number(number).to_vec()));
     }
     let Some(string) = value.string(work)? else { return Ok(None) };
-    if field.sortable == Sortable::Normalized {
+    if field.sortable == SortableMode::Normalized {
         return Ok(Some(fold(string)));
     }
     Ok(Some(string.to_vec()))

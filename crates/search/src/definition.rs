@@ -2,7 +2,7 @@
 
 mod field;
 
-pub use self::field::{Field, FieldKind, Sortable};
+pub use self::field::{Field, FieldKind, SortableMode};
 use crate::arguments::{Arguments, bad_value, unsupported_option};
 use crate::error::{Error, check_limit, quote};
 use crate::limits::FIELDS_MAX;

@@ -33,7 +33,7 @@ mod words;
 mod work;
 
 pub use collector::{Collector, Results, Row};
-pub use definition::{Definition, Field, FieldKind, KeyType, Sortable};
+pub use definition::{Definition, Field, FieldKind, KeyType, SortableMode};
 pub use document::{Document, Value, Values, is_indexable};
 pub use error::{Error, ErrorKind};
 pub use plan::Plan;
@@ -43,4 +43,4 @@ pub use sketch::sketches;
 pub use tag::TagOptions;
 pub use terms::{Term, TermFormat, Terms, WORDS_POSITION, WordTerms, terms, word_terms};
 pub use vector::{Algorithm, ElementType, Metric, VectorOptions};
-pub use work::{Interrupt, WorkBudget};
+pub use work::{StopCondition, WorkBudget};

@@ -18,7 +18,7 @@ use crate::limits::{TERM_BYTES_MAX, TERMS_MAX, WORD_BYTES_MAX};
 use crate::pattern::stem_of;
 use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
-use crate::{Definition, Document, Error, Field, FieldKind, Sortable, WorkBudget};
+use crate::{Definition, Document, Error, Field, FieldKind, SortableMode, WorkBudget};
 
 /// The field position under which the words of all TEXT fields are indexed, so that a search for a
 /// word without a field modifier reads only one posting list.
@@ -104,7 +104,7 @@ pub fn terms(
 
 /// Returns whether [`terms`] covers a field. A number that cannot be queried may still be sorted.
 pub(crate) fn has_terms(field: &Field, format: TermFormat) -> bool {
-    let is_sorted = format == TermFormat::Six && field.sortable != Sortable::No;
+    let is_sorted = format == TermFormat::Six && field.sortable != SortableMode::No;
     match field.kind {
         FieldKind::Tag(_) => !field.no_index,
         FieldKind::Numeric => !field.no_index || is_sorted,

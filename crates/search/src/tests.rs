@@ -38,17 +38,19 @@ impl Random {
 
 /// A document as pairs of an identifier and a value. An identifier repeats for multiple values.
 #[derive(Debug)]
-struct Pairs<'a>(Vec<(&'a str, Value<'a>)>);
+struct TestDocument<'a>(Vec<(&'a str, Value<'a>)>);
 
-impl Document for Pairs<'_> {
+impl Document for TestDocument<'_> {
     fn values(&self, field: &Field) -> Result<Values<'_>, Error> {
         let pairs = self.0.iter().filter(|pair| pair.0.as_bytes() == field.identifier);
         Ok(Box::new(pairs.map(|pair| pair.1).collect::<Vec<_>>().into_iter()))
     }
 }
 
-fn hash<'a>(fields: &[(&'a str, &'a str)]) -> Pairs<'a> {
-    Pairs(fields.iter().map(|(name, value)| (*name, Value::Bytes(value.as_bytes()))).collect())
+fn hash<'a>(fields: &[(&'a str, &'a str)]) -> TestDocument<'a> {
+    TestDocument(
+        fields.iter().map(|(name, value)| (*name, Value::Bytes(value.as_bytes()))).collect(),
+    )
 }
 
 fn matches(query: &str, fields: &[(&str, &str)]) -> bool {
@@ -88,7 +90,7 @@ fn unlimited() -> WorkBudget {
 
 /// Searches documents whose one-byte keys are their positions. Offers them in reverse order, so
 /// that the collector has to replace rows.
-fn run(search: &SearchRequest<'_>, documents: &[Pairs<'_>]) -> Results {
+fn run(search: &SearchRequest<'_>, documents: &[TestDocument<'_>]) -> Results {
     let mut statistics = search.statistics().unwrap_or_default();
     for document in documents {
         statistics.add(search.definition, document, &mut unlimited()).unwrap();

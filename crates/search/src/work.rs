@@ -14,14 +14,14 @@ pub(crate) const VISIT_STEPS: usize = 8;
 pub(crate) const STEM_STEPS: usize = 256;
 /// The cost of normalizing one word of a document, in addition to its bytes.
 pub(crate) const WORD_STEPS: usize = 16;
-/// The number of steps between two checks of an [`Interrupt`].
+/// The number of steps between two checks of a [`StopCondition`].
 const INTERRUPT_STEPS: u64 = 64 * 1024;
 
 /// A condition that stops a search, such as a deadline or the departure of the client.
 #[derive(Clone)]
-pub struct Interrupt(Arc<dyn Fn() -> bool + Send + Sync>);
+pub struct StopCondition(Arc<dyn Fn() -> bool + Send + Sync>);
 
-impl Interrupt {
+impl StopCondition {
     /// Creates an interrupt from a condition, which must remain true once it has been true.
     pub fn new(is_due: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(is_due))
@@ -33,9 +33,9 @@ impl Interrupt {
     }
 }
 
-impl fmt::Debug for Interrupt {
+impl fmt::Debug for StopCondition {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("Interrupt")
+        formatter.write_str("StopCondition")
     }
 }
 
@@ -45,7 +45,7 @@ impl fmt::Debug for Interrupt {
 pub struct WorkBudget {
     steps: u64,
     steps_max: u64,
-    interrupt: Option<Interrupt>,
+    interrupt: Option<StopCondition>,
 }
 
 impl WorkBudget {
@@ -56,7 +56,7 @@ impl WorkBudget {
 
     /// Makes the budget run out soon after `interrupt` is due, even within one large document.
     #[must_use]
-    pub fn with_interrupt(self, interrupt: Option<Interrupt>) -> Self {
+    pub fn with_interrupt(self, interrupt: Option<StopCondition>) -> Self {
         Self { interrupt, ..self }
     }
 
@@ -68,7 +68,7 @@ impl WorkBudget {
     pub(crate) fn charge(&mut self, steps: usize) -> Result<(), Error> {
         let total = self.steps.saturating_add(steps as u64);
         let is_interrupted = total / INTERRUPT_STEPS != self.steps / INTERRUPT_STEPS
-            && self.interrupt.as_ref().is_some_and(Interrupt::is_due);
+            && self.interrupt.as_ref().is_some_and(StopCondition::is_due);
         if total > self.steps_max || is_interrupted {
             return Err(Error::budget());
         }

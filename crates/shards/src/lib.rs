@@ -16,7 +16,7 @@ mod router;
 
 pub use machine::ShardHost;
 pub use member::Member;
-pub use router::{IoThreadRouter, MainThread, Router, SessionFactory};
+pub use router::{IoThreadRouter, MainThreadHandle, Router, SessionFactory};
 
 /// Fuzzing entry point: runs every decoder of this crate on `bytes`, as if a peer had sent them. No
 /// decoder may panic, or allocate much more memory than the size of the input.

@@ -27,8 +27,8 @@
 //! ```text
 //!   the root group's thread                                    a shard member's thread
 //!
-//!   RoutedSession ── Client ─┬─ Upstream ══ Exchange ══ batches ══► Relay ── member's sessions
-//!                            │           ◄═══════════════ events ══
+//!   RoutedSession ── Client ─┬─ Upstream ══ RelayChannel ══► Relay ── member's sessions
+//!                            │           ◄════ events ════
 //!                            └─ session on the root group
 //! ```
 //!
@@ -105,7 +105,7 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::backup::ConsumerKind;
 
-pub use self::front::{IoThreadRouter, MainThread};
+pub use self::front::{IoThreadRouter, MainThreadHandle};
 use self::session::RoutedSession;
 use self::shard_access::NodeShardAccess;
 use self::shared::RouterState;

@@ -9,12 +9,12 @@ use crate::check::Violation;
 use crate::client::operator::LayoutChange;
 
 /// A cluster size, as the number of nodes and the number of shards.
-pub type Size = (u64, u16);
+pub type ClusterSize = (u64, u16);
 
 /// The successive target sizes of the profile `thirty`.
-pub const THIRTY: &[Size] = &[(3, 6), (6, 20), (15, 50), (30, 100)];
+pub const THIRTY: &[ClusterSize] = &[(3, 6), (6, 20), (15, 50), (30, 100)];
 /// The successive target sizes of the profile `nine`.
-pub const NINE: &[Size] = &[(3, 4), (9, 12)];
+pub const NINE: &[ClusterSize] = &[(3, 4), (9, 12)];
 
 /// The time limit after the faults for splits and moves that were requested during the faults.
 pub const ENDS_WITHIN: Duration = Duration::from_secs(30);
@@ -28,7 +28,7 @@ pub enum GrowthMode {
     /// The fault plan initiates them, at times that the seed chooses.
     Drawn,
     /// The run grows the cluster to each of these sizes in turn, as fast as the faults allow.
-    To(&'static [Size]),
+    To(&'static [ClusterSize]),
 }
 
 /// The next action towards the target size.
@@ -48,7 +48,7 @@ pub enum NextAction {
 /// and then the shards split. A final balance follows the last size.
 #[derive(Debug)]
 pub struct GrowthProgress {
-    waves: Vec<Size>,
+    waves: Vec<ClusterSize>,
     is_balanced: bool,
 }
 

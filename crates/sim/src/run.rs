@@ -36,7 +36,7 @@ use crate::history::History;
 use crate::observe::{HashFrequency, RunObserver};
 use crate::setup::{Durability, ExpiryCheck, LeaseCheck, RunSettings};
 use crate::shards::tags_of;
-use crate::world::{ExitReason, HostId, KillMode, Listener, Random, SimTime, TraceMode, World};
+use crate::world::{ExitReason, HostId, KillMode, LogCollector, Random, SimTime, TraceMode, World};
 
 /// The time that sessions get after the faults to finish their requests.
 const LAST_REPLIES: Duration = Duration::from_secs(4);
@@ -104,7 +104,7 @@ pub fn run(seed: u64, setup: &RunSettings, recording: TraceMode) -> Report {
 pub fn run_plan(seed: u64, setup: &RunSettings, plan: &Plan, recording: TraceMode) -> Report {
     let mut world = World::new(seed, recording);
     let logs = world.capture_logs();
-    let mut run = Run::new(&mut world, setup, plan);
+    let mut run = Simulation::new(&mut world, setup, plan);
     run.play(setup);
     run.violations.extend(quiet::check(run.world.is_exhausted()));
     run.violations.extend(run.cluster.watch().violations());
@@ -165,7 +165,7 @@ pub fn run_plan(seed: u64, setup: &RunSettings, plan: &Plan, recording: TraceMod
     }
 }
 
-struct Run<'a> {
+struct Simulation<'a> {
     world: &'a mut World,
     cluster: Cluster,
     clients: ClientContext,
@@ -185,7 +185,7 @@ struct Run<'a> {
     /// The armed faults, each with its index in the plan and its kind.
     waiting: Vec<(TriggeredFault, (usize, FaultKind))>,
     /// Detects the protocol steps that only log messages reveal.
-    listener: Listener,
+    listener: LogCollector,
     /// When each host last installed a snapshot.
     installs: BTreeMap<HostId, SimTime>,
     /// When a leader was last elected.
@@ -196,7 +196,7 @@ struct Run<'a> {
     has_ordered_quota: bool,
 }
 
-impl<'a> Run<'a> {
+impl<'a> Simulation<'a> {
     fn new(world: &'a mut World, setup: &RunSettings, plan: &Plan) -> Self {
         let boot = Rc::clone(&setup.boot);
         let mut cluster = Cluster::new(world, setup.nodes, setup.spares, boot, setup.sizes)

@@ -43,7 +43,7 @@ use self::host::Incarnation;
 pub use self::host::{ExitReason, HostId, KillMode, Pause};
 use self::lane_queue::LaneQueue;
 use self::lock::lock;
-pub use self::logs::Listener;
+pub use self::logs::LogCollector;
 use self::net::{NetControl, SimNet};
 pub use self::rng::Random;
 use self::rng::SimRng;
@@ -619,8 +619,8 @@ impl World {
     }
 
     /// Listens for log messages that contain one of `words`. Only one listener can be active.
-    pub fn listen_for(&self, words: Vec<&'static str>) -> Listener {
-        Listener::new(&self.shared, words)
+    pub fn listen_for(&self, words: Vec<&'static str>) -> LogCollector {
+        LogCollector::new(&self.shared, words)
     }
 
     /// Captures the log messages of the code under test on this thread until the guard is dropped.

@@ -10,7 +10,7 @@ use rustls::{ServerConfig, ServerConnection};
 
 use crate::error::TlsError;
 use crate::files::Files;
-use crate::handshake::{HandshakeWorker, Shared, locked, shake};
+use crate::handshake::{ArcMutex, HandshakeWorker, locked, shake};
 use crate::reasons::failed;
 use crate::stream::TlsStream;
 use crate::user::UserField;
@@ -23,7 +23,7 @@ type ServerIdentity = (Arc<ServerConfig>, Vec<Certificate>);
 #[derive(Clone)]
 pub struct Acceptor {
     /// The current configuration. Each handshake locks it briefly, but commands never do.
-    current: Shared<ServerIdentity>,
+    current: ArcMutex<ServerIdentity>,
     handshakes: HandshakeWorker,
     user: Option<UserField>,
     clock: Arc<dyn Clock>,

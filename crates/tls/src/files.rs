@@ -17,7 +17,7 @@ use crate::reasons::explain;
 use crate::revoked::RevokedCerts;
 use crate::trust::TrustStore;
 use crate::user::UserField;
-use crate::watched::Contents;
+use crate::watched::FileContents;
 use crate::x509::CertFields;
 use crate::{names, pem, verifier};
 
@@ -72,14 +72,17 @@ impl Files {
     }
 
     /// The certificates in `contents`.
-    pub(crate) fn certificates(&self, contents: &Contents) -> Result<Vec<Certificate>, TlsError> {
+    pub(crate) fn certificates(
+        &self,
+        contents: &FileContents,
+    ) -> Result<Vec<Certificate>, TlsError> {
         // Each certificate is followed by its key.
         let each = self.pairs.iter().zip(contents.0.iter().step_by(2));
         each.filter_map(|(pair, pem)| certificate(&pair.certificate, pem).transpose()).collect()
     }
 
     /// The server's configuration from `contents`.
-    pub(crate) fn server(&self, contents: &Contents) -> Result<Arc<ServerConfig>, TlsError> {
+    pub(crate) fn server(&self, contents: &FileContents) -> Result<Arc<ServerConfig>, TlsError> {
         if self.pairs.is_empty() {
             return Err(TlsError::NoCertificate);
         }

@@ -15,9 +15,9 @@ use crate::reasons::failed;
 use crate::wire::Transport;
 
 /// A value that several threads use.
-pub(crate) type Shared<T> = Arc<Mutex<T>>;
+pub(crate) type ArcMutex<T> = Arc<Mutex<T>>;
 
-pub(crate) fn shared<T>(it: T) -> Shared<T> {
+pub(crate) fn shared<T>(it: T) -> ArcMutex<T> {
     Arc::new(Mutex::new(it))
 }
 

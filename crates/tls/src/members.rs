@@ -28,13 +28,13 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::error::TlsError;
 use crate::files::{certificate, provider, read_trust};
 use crate::handshake::{
-    HandshakePhase, HandshakeWorker, Shared, TlsSession, locked, shake, shared,
+    ArcMutex, HandshakePhase, HandshakeWorker, TlsSession, locked, shake, shared,
 };
 use crate::pair::Pair;
 use crate::reasons::{explain, failed};
 use crate::stream::TlsStream;
 use crate::verifier::{ClientVerifier, MemberVerifier};
-use crate::watched::{Contents, Renewal, WatchedFiles};
+use crate::watched::{FileContents, Renewal, WatchedFiles};
 
 /// The label of the standard channel binding `tls-exporter`.
 const BINDING: &[u8] = b"EXPORTER-Channel-Binding";
@@ -85,7 +85,7 @@ struct PeerConfigs {
 /// Encrypts the links between members. Clones share the same key or certificate.
 #[derive(Clone)]
 pub struct MemberCipher {
-    roles: Shared<Arc<PeerConfigs>>,
+    roles: ArcMutex<Arc<PeerConfigs>>,
     /// A separate worker from the one for client handshakes, where thousands may be queued.
     handshakes: HandshakeWorker,
 }
@@ -114,12 +114,12 @@ impl MemberCipher {
     pub fn with_files(env: &Env, files: MemberFiles) -> Result<(Self, WatchedFiles), TlsError> {
         let MemberFiles { pair: Pair { certificate, key }, authorities } = files.clone();
         let paths = [certificate, key].into_iter().chain(authorities).collect();
-        let make = move |contents: &Contents| with_certificate(&files, contents).map(Arc::new);
+        let make = move |contents: &FileContents| with_certificate(&files, contents).map(Arc::new);
         let (roles, watched) = WatchedFiles::new(paths, make)?;
         Ok((Self::with_roles(env, roles), watched))
     }
 
-    fn with_roles(env: &Env, roles: Shared<Arc<PeerConfigs>>) -> Self {
+    fn with_roles(env: &Env, roles: ArcMutex<Arc<PeerConfigs>>) -> Self {
         Self { roles, handshakes: HandshakeWorker::new(env.tasks.lane("tls-members")) }
     }
 
@@ -197,7 +197,7 @@ fn with_new_key() -> Result<PeerConfigs, rustls::Error> {
     })
 }
 
-fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<PeerConfigs, TlsError> {
+fn with_certificate(files: &MemberFiles, contents: &FileContents) -> Result<PeerConfigs, TlsError> {
     let provider = provider();
     let mut contents = contents.0.iter().map(Vec::as_slice);
     let mut next = || contents.next().unwrap_or_default();

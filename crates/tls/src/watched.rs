@@ -33,20 +33,20 @@ impl Renewal {
 
 /// The contents of the files, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Contents(pub(crate) Vec<Vec<u8>>);
+pub(crate) struct FileContents(pub(crate) Vec<Vec<u8>>);
 
-impl Contents {
+impl FileContents {
     fn of(paths: &[PathBuf]) -> Result<Self, TlsError> {
         paths.iter().map(|path| read(path)).collect::<Result<_, _>>().map(Self)
     }
 }
 
-type ReloadFn = Arc<dyn Fn(&Contents) -> Result<(), TlsError> + Send + Sync>;
+type ReloadFn = Arc<dyn Fn(&FileContents) -> Result<(), TlsError> + Send + Sync>;
 
 /// A set of certificate files that are reloaded when their contents change.
 pub struct WatchedFiles {
     paths: Vec<PathBuf>,
-    contents: Contents,
+    contents: FileContents,
     take_over: ReloadFn,
 }
 
@@ -61,12 +61,12 @@ impl WatchedFiles {
     /// whenever they change.
     pub(crate) fn new<T: Clone + Send + 'static>(
         paths: Vec<PathBuf>,
-        make: impl Fn(&Contents) -> Result<T, TlsError> + Send + Sync + 'static,
+        make: impl Fn(&FileContents) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<(Arc<Mutex<T>>, Self), TlsError> {
-        let contents = Contents::of(&paths)?;
+        let contents = FileContents::of(&paths)?;
         let current = crate::handshake::shared(make(&contents)?);
         let kept = Arc::clone(&current);
-        let take_over = move |contents: &Contents| {
+        let take_over = move |contents: &FileContents| {
             let made = make(contents)?;
             *crate::handshake::locked(&kept) = made;
             Ok(())
@@ -92,7 +92,7 @@ impl WatchedFiles {
             .await;
             let (known, paths, take_over) = (contents.clone(), paths.clone(), take_over.clone());
             let look = on_lane(&lane, move || {
-                let read = Contents::of(&paths)?;
+                let read = FileContents::of(&paths)?;
                 if read == known {
                     return Ok(None);
                 }

@@ -4,12 +4,12 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 
-use super::{Service, converse, text};
+use super::{ServerFixture, converse, text};
 use crate::process::{Node, TestDir, ask, run, until};
 
 #[test]
 fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     // The server hides the password in its command line, and must still know the password when it
     // restarts after an import.
     service.write_increments(1);
@@ -42,7 +42,7 @@ fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
 
 #[test]
 fn requirepass_replaces_the_stored_password_at_a_start_and_keeps_the_stored_permissions() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     // Logs in with `password`, unless it is empty, and returns the reply to `command`.
     let ask_with = |password: &str, command: &str| {
         let login = if password.is_empty() { "PING".into() } else { format!("AUTH {password}") };
@@ -74,7 +74,7 @@ fn requirepass_replaces_the_stored_password_at_a_start_and_keeps_the_stored_perm
 
 #[test]
 fn each_start_applies_the_acl_file_and_keeps_the_users_that_clients_have_created() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     fs::write(service.path("redis.conf"), "include *.part\n").unwrap();
     fs::write(service.path("users.part"), "aclfile users.acl\n").unwrap();
     let ask_as = |login: &str, command: &str| {
@@ -171,7 +171,7 @@ fn the_node_listens_on_exactly_the_addresses_of_bind_and_reports_them() {
         ("127.0.0.1 -127.0.0.2 -192.0.2.1", "127.0.0.1 127.0.0.2", [true, true, false]),
         ("*", "0.0.0.0", [true, true, false]),
     ] {
-        let service = Service::new();
+        let service = ServerFixture::new();
         let mut command = service.command("--requirepass hunter2");
         let _node = service.start_command(command.arg("--bind").args(bind.split(' ')));
         let port = service.addr.rsplit(':').next().unwrap();
@@ -183,7 +183,7 @@ fn the_node_listens_on_exactly_the_addresses_of_bind_and_reports_them() {
 
 #[test]
 fn the_default_bind_serves_ipv6_clients_and_shows_ipv4_clients_as_redis_does() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let mut command = service.command("--requirepass hunter2");
     let _node = service.start_command(command.args(["--bind", "*", "-::*"]));
     let client = service.converse(&["AUTH hunter2", "CLIENT INFO"], 3).pop().unwrap();
@@ -197,7 +197,7 @@ fn the_default_bind_serves_ipv6_clients_and_shows_ipv4_clients_as_redis_does() {
 
 #[test]
 fn saves_and_shutdown_follow_their_own_acl_rules() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let node = service.start("");
     for (rules, allowed, denied) in [
         ("+sync +psync", None, "SHUTDOWN"),
@@ -214,7 +214,7 @@ fn saves_and_shutdown_follow_their_own_acl_rules() {
 
 #[test]
 fn auth_during_startup_succeeds_and_the_connection_stays_authenticated() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let mut node = service.start("--requirepass p");
     let setup = ["AUTH p", "ACL SETUSER default -flushall", "ACL SETUSER app on >a +@all"];
     assert_eq!(service.converse(&setup, 3), ["+OK"; 3]);

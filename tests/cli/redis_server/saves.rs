@@ -8,12 +8,12 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::Service;
+use super::ServerFixture;
 use crate::process::{Node, TestDir, ask, run_command, until};
 
 #[test]
 fn saves_replace_the_rdb_file_and_keep_the_original() {
-    let (first, second) = (Service::new(), Service::new());
+    let (first, second) = (ServerFixture::new(), ServerFixture::new());
     let node = first.start("");
     assert_eq!(node.ask("SET k original"), "+OK");
     assert_eq!(node.ask("SAVE"), "+OK");
@@ -52,8 +52,8 @@ fn saves_replace_the_rdb_file_and_keep_the_original() {
 }
 
 /// Returns the value of `key` in the RDB file of `service`, or `None` if there is no file.
-fn saved_value(service: &Service, key: &str) -> Option<String> {
-    let (dump, reader) = (service.path("dump.rdb"), Service::new());
+fn saved_value(service: &ServerFixture, key: &str) -> Option<String> {
+    let (dump, reader) = (service.path("dump.rdb"), ServerFixture::new());
     dump.exists().then(|| {
         fs::copy(dump, reader.path("dump.rdb")).unwrap();
         reader.start("").ask(&format!("GET {key}"))
@@ -71,7 +71,7 @@ fn a_stop_saves_when_redis_would_and_warns_if_redis_would_load_old_data() {
         ("--appendonly yes --save", None, true, false),
         ("--appendonly yes", Some("SHUTDOWN NOSAVE"), true, false),
     ] {
-        let (service, case) = (Service::new(), format!("{args}, {command:?}"));
+        let (service, case) = (ServerFixture::new(), format!("{args}, {command:?}"));
         let mut node = service.start(args);
         assert_eq!(node.ask("SET k v"), "+OK");
         if let Some(command) = command {
@@ -88,7 +88,7 @@ fn a_stop_saves_when_redis_would_and_warns_if_redis_would_load_old_data() {
 
 #[test]
 fn the_last_save_contains_every_write_that_was_acknowledged_during_the_shutdown() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let mut node = service.start("");
     assert_eq!(node.ask("INCR counter"), ":1");
     let mut worker = TcpStream::connect(&service.addr).unwrap();
@@ -106,7 +106,7 @@ fn the_last_save_contains_every_write_that_was_acknowledged_during_the_shutdown(
 
 #[test]
 fn wrong_options_and_a_failed_save_refuse_a_shutdown_unless_it_is_forced() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let mut node = service.start("");
     assert_eq!(node.ask("SET k v"), "+OK");
     fs::create_dir(service.path("dump.rdb.partial")).unwrap();
@@ -136,7 +136,7 @@ fn a_node_that_was_started_with_serve_refuses_shutdown() {
 
 #[test]
 fn a_rewrite_replaces_the_append_only_file_and_fails_visibly_if_that_is_disabled() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     service.write_increments(3);
     let mut node = service.start("--appendonly yes");
     assert_eq!(node.ask("INCR counter"), ":4");
@@ -151,7 +151,7 @@ fn a_rewrite_replaces_the_append_only_file_and_fails_visibly_if_that_is_disabled
     fs::remove_file(service.path("dump.rdb")).unwrap();
     assert_eq!(service.start("--appendonly yes").ask("GET counter"), "4");
 
-    let service = Service::new();
+    let service = ServerFixture::new();
     let node = service.start("");
     let reply = node.ask("BGREWRITEAOF");
     assert!(reply.starts_with("-ERR") && reply.contains("send BGSAVE"), "{reply}");
@@ -162,7 +162,7 @@ fn a_rewrite_replaces_the_append_only_file_and_fails_visibly_if_that_is_disabled
 
 #[test]
 fn config_set_enables_the_append_only_file_and_writes_it() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let mut node = service.start("");
     assert_eq!([node.ask("SET k v"), node.ask("SAVE")], ["+OK", "+OK"]);
     assert_eq!(service.setting("appendonly"), "no");
@@ -179,7 +179,7 @@ fn config_set_enables_the_append_only_file_and_writes_it() {
 
 #[test]
 fn a_save_rule_updates_the_rdb_file_after_enough_writes_and_retries_after_a_failure() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let node = service.start("--save 3600 1 --save 1 500");
     let shows = |field: &str| {
         until(field, || node.ask("INFO persistence").contains(field).then_some(()));
@@ -205,7 +205,7 @@ fn redis_and_valkey_load_every_write_after_a_graceful_stop() {
             continue;
         };
         for args in ["", "--appendonly yes", "--appendonly yes --save"] {
-            let (service, mut length) = (Service::new(), 0);
+            let (service, mut length) = (ServerFixture::new(), 0);
             let mut push_and_stop = |command: &mut Command| {
                 let mut node = service.spawn(command);
                 let is_length = |reply: &String| reply.starts_with(':');
@@ -229,7 +229,7 @@ fn redis_and_valkey_load_every_write_after_a_graceful_stop() {
 
 #[test]
 fn a_new_rdb_file_follows_the_umask_even_after_an_import_and_the_data_stays_private() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     service.write_increments(3);
     let mode = |name| fs::metadata(service.path(name)).unwrap().permissions().mode();
     assert_eq!(service.start("--appendonly yes").ask("SAVE"), "+OK");
@@ -241,7 +241,7 @@ fn a_new_rdb_file_follows_the_umask_even_after_an_import_and_the_data_stays_priv
 
 #[test]
 fn a_first_start_refuses_an_append_only_file_that_is_older_than_the_rdb_file() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     service.write_increments(3);
     drop(service.start("--appendonly yes"));
     let mut node = service.start("--appendonly no");
@@ -257,7 +257,7 @@ fn a_first_start_refuses_an_append_only_file_that_is_older_than_the_rdb_file() {
 
 #[test]
 fn writes_to_shards_count_as_changes_since_the_last_save() {
-    let service = Service::new();
+    let service = ServerFixture::new();
     let node = service.start_command(service.command("").env("QUORATE_SHARDS", "2"));
     until("the first save", || (node.ask("SAVE") == "+OK").then_some(()));
     for count in 1..=100 {

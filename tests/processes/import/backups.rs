@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::servers::{ask, assert_equal, assert_mapped, text};
-use super::{Import, assert_finished};
+use super::{ImportProcess, assert_finished};
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
@@ -53,7 +53,7 @@ pub(crate) fn backup(cluster: &Cluster, name: &str, flags: &[&str]) -> String {
 /// Imports, and returns the report.
 #[track_caller]
 pub(crate) fn import(cluster: &Cluster, args: &[&str]) -> Value {
-    let said = Import::start(cluster, &[args, &["--output", "json"]].concat()).succeeds();
+    let said = ImportProcess::start(cluster, &[args, &["--output", "json"]].concat()).succeeds();
     assert_finished(cluster);
     serde_json::from_str(&said).expect(&said)
 }
@@ -158,17 +158,20 @@ fn an_import_with_a_bad_file_encryption_key_or_flag_fails_and_writes_nothing() {
         (&[&plain, "--merge", with_key[0], &key], 1, "plain: the file is not encrypted"),
         (&[&plain, "--merge", "--spool-dir", "no/such"], 1, "use --spool-dir"),
     ] {
-        let said = Import::start(&cluster, args).ends(code);
+        let said = ImportProcess::start(&cluster, args).ends(code);
         assert!(said.contains(why), "{said}");
         assert_finished(&cluster);
     }
     let password = text(&cluster.dir().join("password"));
     fs::write(&password, "secret").unwrap();
     tell(&cluster, "ACL SETUSER app on >secret ~a +@all");
-    Import::start(&cluster, &[&plain, "--merge", "--user", "app", "--password-file", &password])
-        .fails_with(&["its user needs"]);
+    ImportProcess::start(
+        &cluster,
+        &[&plain, "--merge", "--user", "app", "--password-file", &password],
+    )
+    .fails_with(&["its user needs"]);
     tell(&cluster, "IMPORT STEP 0 1 another");
-    Import::start(&cluster, &[&plain, "--merge"]).fails_with(&["an unfinished import"]);
+    ImportProcess::start(&cluster, &[&plain, "--merge"]).fails_with(&["an unfinished import"]);
     tell(&cluster, "IMPORT END");
     assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
     let none = import(&cluster, &[&plain, "--merge", "--match", "b*"]);
@@ -186,7 +189,7 @@ enum ProxyAction {
 
 /// An import through a proxy that holds back the first block containing [`MARK`].
 struct StalledImport {
-    import: Import,
+    import: ImportProcess,
     then: Sender<ProxyAction>,
 }
 
@@ -237,12 +240,12 @@ impl StalledImport {
             // Either side may have been killed.
             listener.incoming().flatten().for_each(|client| drop(pass(client, &node, &mut hold)));
         });
-        let import = Import::at(cluster, &addr, &[args, &["--output", "json"]].concat());
+        let import = ImportProcess::at(cluster, &addr, &[args, &["--output", "json"]].concat());
         assert!(held.recv_timeout(3 * LONG).is_ok(), "{}", import.said());
         Self { import, then }
     }
 
-    fn then(self, then: ProxyAction) -> Import {
+    fn then(self, then: ProxyAction) -> ImportProcess {
         self.then.send(then).unwrap();
         self.import
     }
@@ -317,7 +320,7 @@ fn an_import_that_fails_with_oom_leaves_no_partial_key() {
     add(&cluster, "RPUSH long", 600, |_| "x".repeat(10_000));
     let file = backup(&cluster, "backup", &[]);
     let small = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "4mb"]);
-    Import::start(&small, &[&file, "--missing"]).fails_with(&["OOM", "max-memory"]);
+    ImportProcess::start(&small, &[&file, "--missing"]).fails_with(&["OOM", "max-memory"]);
     assert_eq!(small.ask::<u64>(0, &["DBSIZE"]), 0);
     assert_finished(&small);
 }
@@ -347,7 +350,7 @@ fn an_unpacked_backup_is_private_and_is_removed_on_a_signal_or_by_the_next_impor
 
     let child = loading();
     let args = [&file, "--check"];
-    Import::start(&cluster, &args).succeeds();
+    ImportProcess::start(&cluster, &args).succeeds();
     assert_eq!(scratch_dirs(&cluster).len(), 1, "that of a living import stays");
     drop(child);
     import(&cluster, &args);

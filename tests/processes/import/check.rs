@@ -1,7 +1,7 @@
 //! Tests that `quorate import --check` names each difference that a running source reveals, and
 //! each thing that it could not check.
 
-use super::Import;
+use super::ImportProcess;
 use super::running::replica_of;
 use super::servers::{self, Redis, ask};
 use crate::client::connect;
@@ -29,7 +29,7 @@ fn check_of_a_replica_reports_incompatibilities_of_the_primary_and_all_replicas(
     other.offer("BGSAVE; LASTSAVE; COMMANDLOG LEN slow");
 
     let cluster = Cluster::of(1);
-    let check = || Import::start(&cluster, &[&given.url, "--check"]).succeeds();
+    let check = || ImportProcess::start(&cluster, &[&given.url, "--check"]).succeeds();
     let settings = [
         "CONFIG SET notify-keyspace-events xE",
         "quorate config set max-memory-policy allkeys-lru",
@@ -69,7 +69,7 @@ fn repeated_checks_of_a_default_redis_server_report_no_incompatibility() {
         let redis = Redis::start(&program, &[]);
         redis.tell("SET k v; CLIENT SETNAME app; OBJECT ENCODING k");
         for _ in 0..2 {
-            let said = Import::start(&cluster, &[&redis.url, "--check"]).succeeds();
+            let said = ImportProcess::start(&cluster, &[&redis.url, "--check"]).succeeds();
             let notes = Vec::from_iter(said.lines().filter(|line| line.starts_with("note:")));
             assert_eq!(notes, ["note: not checked:"], "{program}");
         }
@@ -81,10 +81,11 @@ fn an_unsupported_data_command_fails_the_check_but_not_the_import() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("INCREX n; LOLWUT");
-    let said = Import::start(&cluster, &[&redis.url, "--check"]).ends(1);
+    let said = ImportProcess::start(&cluster, &[&redis.url, "--check"]).ends(1);
     assert_names(&said, &["problems    1", "unsupported command INCREX (1 call)", "LOLWUT"]);
     for flags in [&["--check", "--skip", "n"][..], &[]] {
-        let said = Import::start(&cluster, &[&[redis.url.as_str()], flags].concat()).succeeds();
+        let said =
+            ImportProcess::start(&cluster, &[&[redis.url.as_str()], flags].concat()).succeeds();
         assert_names(&said, &["does not support:\n  INCREX (1 call)"]);
     }
 }
@@ -99,13 +100,13 @@ fn check_lists_the_information_that_it_could_not_get_from_the_source() {
     let replica = replica_of(&primary, &program, &[]);
     primary.tell("ACL SETUSER mover on >secret +psync +replconf +info");
     let url = format!("redis://mover:secret@{}", primary.addr);
-    let said = Import::start(&cluster, &[&url, "--check"]).succeeds();
+    let said = ImportProcess::start(&cluster, &[&url, "--check"]).succeeds();
     let no_login = format!("a server of the source: {}: WRONGPASS", replica.addr);
     assert_names(&said, &["the setting timeout", "(COMMAND INFO)", "(PUBSUB NUMSUB)", &no_login]);
 
     primary.tell("ACL SETUSER mover -info");
-    let said = Import::start(&cluster, &[&url, "--check"]).succeeds();
+    let said = ImportProcess::start(&cluster, &[&url, "--check"]).succeeds();
     assert_names(&said, &["(INFO commandstats)", "(INFO replication)"]);
-    let said = Import::start(&cluster, &[&file, "--check"]).succeeds();
+    let said = ImportProcess::start(&cluster, &[&file, "--check"]).succeeds();
     assert_names(&said, &["not checked: the commands that your application uses"]);
 }

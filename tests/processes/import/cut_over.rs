@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::Import;
+use super::ImportProcess;
 use super::running::while_doing;
 use super::servers::{self, Redis, ask, assert_equal};
 use crate::client::{command, connect};
@@ -36,7 +36,7 @@ fn commands_sent_to_the_paused_source_do_not_grow_with_the_number_of_keys() {
             redis.eval(&format!("for n = 1, {keys} do redis.call('SET', n, n) end"));
             redis.tell("XGROUP CREATE jobs workers $ MKSTREAM; SET tmp 1");
             let args = [&[redis.url.as_str(), "--cut-over", "--skip", "tmp"], flags].concat();
-            let said = Import::start(&cluster, &args).succeeds();
+            let said = ImportProcess::start(&cluster, &args).succeeds();
             let compared = format!("compared    {} keys", keys + 1);
             assert!(said.contains(&compared) && said.contains("skipped     1 keys"), "{said}");
             let mut commands = commands_during_pause(&redis);
@@ -59,7 +59,8 @@ fn writes_and_stream_consumers_added_during_the_cut_over_are_imported() {
         let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
         redis.eval("for n = 1, 3000 do redis.call('SET', n, n) end");
         redis.tell("SELECT 8; SET swapped 1");
-        let import = Import::start(&cluster, &[&[redis.url.as_str(), "--follow"], flags].concat());
+        let import =
+            ImportProcess::start(&cluster, &[&[redis.url.as_str(), "--follow"], flags].concat());
         let (import, round) = (import.caught_up(), AtomicU64::new(10));
         let write = || {
             let number = round.fetch_add(1, Ordering::SeqCst).to_string();
@@ -94,7 +95,7 @@ fn the_old_sentinels_send_their_clients_to_the_cluster_after_the_cut_over() {
     let mut client = discover();
     assert_eq!(ask::<i64>(&mut client, "INCR orders"), 1);
     let cluster = Cluster::with_flags(3, &["--always-primary"]);
-    let said = Import::start(&cluster, &[&primary.url, "--cut-over"]).succeeds();
+    let said = ImportProcess::start(&cluster, &[&primary.url, "--cut-over"]).succeeds();
     assert!(said.contains("Sentinel credentials"), "{said}");
     let follower = cluster.addr(cluster.followers()[0]);
     cluster.tell(0, &["ACL", "SETUSER", "default", ">secret"]);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use super::servers::{self, Redis, assert_equal, text};
-use super::{Import, assert_finished};
+use super::{ImportProcess, assert_finished};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 
@@ -14,7 +14,7 @@ fn rdb_files_of_all_redis_and_valkey_versions_are_imported_completely() {
     for program in servers::all() {
         let redis = Redis::start(&program, &[]);
         redis.fill();
-        let said = Import::start(&cluster, &[&redis.save()]).succeeds();
+        let said = ImportProcess::start(&cluster, &[&redis.save()]).succeeds();
         assert!(said.contains("no difference"), "{said}");
         assert_equal(&[&redis.addr], cluster.addr(0));
         assert_eq!(cluster.ask::<i64>(0, &["FCALL", "one", "0"]), 1);
@@ -49,7 +49,8 @@ fn an_aof_is_replayed_without_expiry_and_without_its_truncated_tail() {
         let open = b"*1\r\n$5\r\nMULTI\r\n*2\r\n$3\r\nDEL\r\n$1\r\nn\r\n*1\r\n$4\r\nEX";
         fs::write(&last, [&fs::read(&last).unwrap(), &open[..]].concat()).unwrap();
 
-        let said = Import::start(&cluster, &[&text(&redis.path("appendonlydir"))]).succeeds();
+        let said =
+            ImportProcess::start(&cluster, &[&text(&redis.path("appendonlydir"))]).succeeds();
         assert!(said.contains(&format!("its last {} bytes are ignored", open.len())), "{said}");
         assert_eq!(cluster.ask::<i64>(0, &["GET", "renewed"]), 2);
         assert_equal(&[&redis.addr], cluster.addr(0));
@@ -66,19 +67,20 @@ fn corrupt_or_unsuitable_input_is_reported_before_anything_is_written() {
     let (file, damaged) = (fs::read(redis.save()).unwrap(), redis.path("damaged.rdb"));
     let value_at = file.windows(3).position(|it| it == b"cut").unwrap() + 100;
     fs::write(&damaged, &file[..value_at]).unwrap();
-    Import::start(&cluster, &[&text(&damaged)]).fails_with(&["key \"cut\"", "is truncated"]);
+    ImportProcess::start(&cluster, &[&text(&damaged)]).fails_with(&["key \"cut\"", "is truncated"]);
     fs::write(&damaged, [&file[..value_at], b"!", &file[value_at + 1..]].concat()).unwrap();
-    Import::start(&cluster, &[&text(&damaged)]).fails_with(&["checksum"]);
+    ImportProcess::start(&cluster, &[&text(&damaged)]).fails_with(&["checksum"]);
 
     redis.tell("SETRANGE odd:long 34000000 x; SETRANGE wide 9000000 x; SELECT 17; SET odd:far 1");
     let file = redis.save();
     let problems = ["\"odd:long\" of database 0", "the limit is", "\"odd:far\" of database 17"];
-    Import::start(&cluster, &[&file, "--check"]).fails_with(&[&problems[..], &["MiB"]].concat());
-    Import::start(&cluster, &[&file]).fails_with(&problems);
+    ImportProcess::start(&cluster, &[&file, "--check"])
+        .fails_with(&[&problems[..], &["MiB"]].concat());
+    ImportProcess::start(&cluster, &[&file]).fails_with(&problems);
     assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), 0);
     assert_finished(&cluster);
 
-    let said = Import::start(&cluster, &[&file, "--skip", "odd:*,wide"]).succeeds();
+    let said = ImportProcess::start(&cluster, &[&file, "--skip", "odd:*,wide"]).succeeds();
     assert!(said.contains("skipped     3 keys"), "{said}");
     assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), 2);
 }
@@ -94,7 +96,7 @@ fn corruption_in_the_middle_of_an_aof_is_not_mistaken_for_a_truncated_tail() {
         ([set, multi, set, multi].concat(), "at byte 27 is damaged: this MULTI has no EXEC"),
     ] {
         fs::write(&path, commands).unwrap();
-        Import::start(&cluster, &[&text(&path)]).fails_with(&[why]);
+        ImportProcess::start(&cluster, &[&text(&path)]).fails_with(&[why]);
     }
     assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), 0);
 }
@@ -105,8 +107,8 @@ fn a_cluster_with_keys_takes_an_import_only_as_a_merge() {
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("RPUSH both new");
     cluster.tell(0, &["MSET", "own", "1", "both", "old"]);
-    Import::start(&cluster, &[&redis.save()]).fails_with(&["has 2 keys", "--merge"]);
-    Import::start(&cluster, &[&redis.save(), "--merge"]).succeeds();
+    ImportProcess::start(&cluster, &[&redis.save()]).fails_with(&["has 2 keys", "--merge"]);
+    ImportProcess::start(&cluster, &[&redis.save(), "--merge"]).succeeds();
     assert_eq!(cluster.ask::<Vec<String>>(0, &["LRANGE", "both", "0", "-1"]), ["new"]);
     assert_eq!(cluster.ask::<i64>(0, &["GET", "own"]), 1);
 }
@@ -129,12 +131,12 @@ fn an_import_that_ran_out_of_memory_within_a_list_resumes_without_duplicates() {
     };
     for source in [redis.save(), text(&redis.path("appendonlydir"))] {
         limit("4000000");
-        Import::start(&cluster, &[&source])
+        ImportProcess::start(&cluster, &[&source])
             .fails_with(&["config set max-memory", "the same command to resume"]);
         assert!(cluster.ask::<i64>(0, &["LLEN", "list"]) > 0);
-        Import::start(&cluster, &[&redis.url]).fails_with(&["unfinished import of files"]);
+        ImportProcess::start(&cluster, &[&redis.url]).fails_with(&["unfinished import of files"]);
         limit("1000000000");
-        assert!(Import::start(&cluster, &[&source]).succeeds().contains("resuming"));
+        assert!(ImportProcess::start(&cluster, &[&source]).succeeds().contains("resuming"));
         assert_equal(&[&redis.addr], cluster.addr(0));
         cluster.tell(0, &["FLUSHALL"]);
     }
@@ -155,7 +157,7 @@ fn the_lag_of_a_consumer_group_is_its_number_of_unread_entries() {
     };
     let file = cluster.dir().join("appendonly.aof");
     fs::write(&file, Vec::from_iter(lines.iter().flat_map(encode))).unwrap();
-    let said = Import::start(&cluster, &[&text(&file)]).succeeds();
+    let said = ImportProcess::start(&cluster, &[&text(&file)]).succeeds();
     assert!(said.contains("recounted: 2"), "{said}");
     let groups: Vec<BTreeMap<String, redis::Value>> = cluster.ask(0, &["XINFO", "GROUPS", "jobs"]);
     let lags = Vec::from_iter(groups.iter().map(|group| group["lag"].clone()));

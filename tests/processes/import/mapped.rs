@@ -5,7 +5,7 @@ use redis::Value;
 
 use super::running::WRITES;
 use super::servers::{self, Redis, ask, assert_equal, assert_mapped, text};
-use super::{Import, assert_finished};
+use super::{ImportProcess, assert_finished};
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
@@ -38,7 +38,7 @@ fn imports_from_servers_and_files_coexist_under_separate_prefixes() {
     let start = |source: &str, prefix: &str, more: &[&str]| {
         let flags =
             [source, "--db", "0:3,7", "--db", "15:0", "--skip", "tmp*", "--add-prefix", prefix];
-        Import::start(&cluster, &[&flags, more].concat())
+        ImportProcess::start(&cluster, &[&flags, more].concat())
     };
     let assert_arrived = |prefix: &str| {
         assert_mapped(&[&redis.addr], cluster.addr(0), prefix, |db, key| {
@@ -97,7 +97,7 @@ fn a_source_flush_and_import_restart_delete_only_keys_in_the_imported_scope() {
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("MSET user:1 1 user:2 2 job:1 3; SELECT 1; SET one 1");
     let databases = [redis.url.as_str(), "--follow", "--db", "0:4,1:5", "--restart"];
-    let import = Import::start(&cluster, &databases).caught_up();
+    let import = ImportProcess::start(&cluster, &databases).caught_up();
     count(&cluster, "SET own 1; SELECT 1; INCR own");
     redis.tell("SWAPDB 0 1");
     await_count(&cluster, "SELECT 5; DBSIZE", 3);
@@ -105,7 +105,7 @@ fn a_source_flush_and_import_restart_delete_only_keys_in_the_imported_scope() {
     import.fails_with(&["SWAPDB", "only one of its two databases", "--restart"]);
     redis.tell("SWAPDB 2 1; SWAPDB 0 1");
 
-    let import = Import::start(&cluster, &databases).caught_up();
+    let import = ImportProcess::start(&cluster, &databases).caught_up();
     assert_eq!(count(&cluster, "SELECT 5; DBSIZE"), 1);
     count(&cluster, "SET lock mine PX 1; DBSIZE");
     await_count(&cluster, "EXISTS lock", 0);
@@ -115,15 +115,15 @@ fn a_source_flush_and_import_restart_delete_only_keys_in_the_imported_scope() {
     drop(import);
 
     let users = [redis.url.as_str(), "--follow", "--match", "user:*", "--restart"];
-    let import = Import::start(&cluster, &users).caught_up();
+    let import = ImportProcess::start(&cluster, &users).caught_up();
     redis.tell("RENAME job:1 user:4");
     await_count(&cluster, "EXISTS user:3 user:4", 2);
     redis.tell("FLUSHDB; MSET user:5 1 job:2 2");
     import.fails_with(&["FLUSHDB", "can't be followed", "other keys"]);
-    let import = Import::start(&cluster, &users).caught_up();
+    let import = ImportProcess::start(&cluster, &users).caught_up();
     count(&cluster, "INCR user:stranger");
     import.cut_over().fails_with(&["key \"user:stranger\" of database 0: the source lacks it"]);
-    Import::start(&cluster, &[&users[..], &["--cut-over"]].concat()).succeeds();
+    ImportProcess::start(&cluster, &[&users[..], &["--cut-over"]].concat()).succeeds();
     let mut keys: Vec<String> = cluster.ask(0, &["KEYS", "*"]);
     keys.sort();
     assert_eq!(keys, ["own", "user:5"]);
@@ -137,22 +137,22 @@ fn follow_accepts_a_client_library_url_and_needs_merge_for_a_non_empty_cluster()
     redis.tell("SET both new; SELECT 2; SET k v; ACL SETUSER app on >p@ss/word ~* &* +@all");
     cluster.tell(0, &["SET", "both", "old"]);
     let url = format!("redis://app:p%40ss%2Fword@{}/0?socket_timeout=5", redis.addr);
-    let said = Import::start(&cluster, &[&url, "--follow"]).ends(1);
+    let said = ImportProcess::start(&cluster, &[&url, "--follow"]).ends(1);
     for part in ["all databases are copied; --db 0", "ignored: socket_timeout", "--merge"] {
         assert!(said.contains(part) && !said.contains("word"), "{said}");
     }
-    let import = Import::start(&cluster, &[&url, "--follow", "--merge"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&url, "--follow", "--merge"]).caught_up();
     // Simulate the key expiring in the cluster before its renewal arrives.
     redis.tell("SET renewed 1 PX 99999");
     await_count(&cluster, "DEL renewed", 1);
     redis.tell("PERSIST renewed");
     drop(import);
-    Import::start(&cluster, &[&url, "--follow"]).fails_with(&["pass --merge again"]);
-    Import::start(&cluster, &[&url, "--cut-over", "--merge"]).succeeds();
+    ImportProcess::start(&cluster, &[&url, "--follow"]).fails_with(&["pass --merge again"]);
+    ImportProcess::start(&cluster, &[&url, "--cut-over", "--merge"]).succeeds();
     assert_equal(&[&redis.addr], cluster.addr(0));
 
     for text in ["app:password@cache:6379", "cache:6380,password=secret,ssl=True"] {
-        let said = Import::start(&cluster, &[text]).ends(2);
+        let said = ImportProcess::start(&cluster, &[text]).ends(2);
         assert!(said.contains("redis://") && !said.contains("cache"), "{said}");
     }
 }
@@ -166,6 +166,7 @@ fn a_second_source_does_not_replace_a_library_of_the_first() {
             format!("#!lua name=l\nredis.register_function('f', function() return {result} end)");
         command(&["FUNCTION", "LOAD", &code]).exec(&mut connect(addr).unwrap()).unwrap();
     }
-    Import::start(&cluster, &[&redis.save(), "--db", "0:1"]).fails_with(&["with different code"]);
+    ImportProcess::start(&cluster, &[&redis.save(), "--db", "0:1"])
+        .fails_with(&["with different code"]);
     assert_eq!(count(&cluster, "FCALL f 0"), 2);
 }

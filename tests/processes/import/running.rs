@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::servers::{self, Redis, ask, assert_equal, assert_mapped, text};
-use super::{Import, assert_finished};
+use super::{ImportProcess, assert_finished};
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
@@ -81,17 +81,18 @@ fn follow_survives_a_killed_leader_a_dropped_link_and_a_restart_of_the_import() 
         redis.fill();
         let (leader, args) = (cluster.leader(), [redis.url.as_str(), "--follow"]);
         let import = while_written(&redis, || {
-            let import = Import::through(&cluster, leader, &args).caught_up();
+            let import = ImportProcess::through(&cluster, leader, &args).caught_up();
             cluster.kill(&[leader]);
             await_mark(&redis, &cluster, "mark");
             redis.tell("CLIENT KILL TYPE replica");
             await_mark(&redis, &cluster, "mark");
-            Import::start(&cluster, &args).fails_with(&["another process is running this import"]);
+            ImportProcess::start(&cluster, &args)
+                .fails_with(&["another process is running this import"]);
             drop(import);
             let dump: Vec<u8> = redis.ask("DUMP list");
             let mut restore = command(&["RESTORE", "restored", "9999999"]);
             restore.arg(dump).exec(&mut connect(&redis.addr).unwrap()).unwrap();
-            Import::start(&cluster, &args).caught_up()
+            ImportProcess::start(&cluster, &args).caught_up()
         });
         redis.offer(WRITES);
         let said = import.cut_over().succeeds();
@@ -110,7 +111,7 @@ fn follow_survives_a_killed_leader_a_dropped_link_and_a_restart_of_the_import() 
 fn keys_and_fields_whose_ttl_extension_arrives_late_survive_until_the_cut_over() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
-    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&redis.url, "--follow"]).caught_up();
     import.signal(Signal::STOP);
     redis.tell(
         "DEBUG SET-ACTIVE-EXPIRE 0; MULTI; SET lock mine PX 100; HSET hash f v g w
@@ -135,7 +136,7 @@ fn the_comparison_names_every_differing_key_and_the_source_keeps_serving() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.fill();
-    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&redis.url, "--follow"]).caught_up();
     let changes = [
         ("text", "APPEND text !"),
         ("number", "DEL number"),
@@ -156,8 +157,9 @@ fn the_comparison_names_every_differing_key_and_the_source_keeps_serving() {
     import.cut_over().fails_with(&keys.each_ref().map(String::as_str));
     assert!(!is_paused(&redis));
 
-    Import::start(&cluster, &[&redis.url, "--cut-over"]).fails_with(&["differs", "--restart"]);
-    Import::start(&cluster, &[&redis.url, "--cut-over", "--restart"]).succeeds();
+    ImportProcess::start(&cluster, &[&redis.url, "--cut-over"])
+        .fails_with(&["differs", "--restart"]);
+    ImportProcess::start(&cluster, &[&redis.url, "--cut-over", "--restart"]).succeeds();
     assert_equal(&[&redis.addr], cluster.addr(0));
     assert_finished(&cluster);
 }
@@ -167,21 +169,21 @@ fn lost_or_rejected_writes_end_the_import_permanently() {
     let Some(program) = servers::old() else { return };
     let (redis, cluster) = (Redis::start(&program, &["--repl-backlog-size", "1"]), Cluster::of(1));
     let args = [redis.url.as_str(), "--follow", "--restart"];
-    drop(Import::start(&cluster, &args).caught_up());
+    drop(ImportProcess::start(&cluster, &args).caught_up());
     // Resuming from the wrong server must fail without harming the import.
     let other = Redis::start(&program, &[]);
-    Import::start(&cluster, &[&other.url, "--follow"]).fails_with(&["a different server"]);
-    let import = Import::start(&cluster, &args[..2]).caught_up();
+    ImportProcess::start(&cluster, &[&other.url, "--follow"]).fails_with(&["a different server"]);
+    let import = ImportProcess::start(&cluster, &args[..2]).caught_up();
     import.signal(Signal::TERM);
     import.fails_with(&["the same command to resume", "No key expires"]);
     redis.eval("for n = 1, 200 do redis.call('SET', 'k', string.rep('x', 10000)) end");
-    Import::start(&cluster, &args[..2]).fails_with(&["repl-backlog-size", "--restart"]);
+    ImportProcess::start(&cluster, &args[..2]).fails_with(&["repl-backlog-size", "--restart"]);
 
-    let import = Import::start(&cluster, &args).caught_up();
+    let import = ImportProcess::start(&cluster, &args).caught_up();
     cluster.ask::<i64>(0, &["SADD", "n", "member"]);
     redis.tell("INCR n");
     import.fails_with(&["\"INCR\" of key \"n\" of database 0: WRONGTYPE"]);
-    Import::start(&cluster, &args[..2]).fails_with(&["can't be resumed", "WRONGTYPE"]);
+    ImportProcess::start(&cluster, &args[..2]).fails_with(&["can't be resumed", "WRONGTYPE"]);
 }
 
 #[test]
@@ -204,11 +206,12 @@ fn import_follows_a_replica_with_tls_and_a_login_and_pauses_its_primary_to_cut_o
     primary.tell("SELECT 5; SET before 1; WAIT 1 0");
     let cluster = Cluster::of(1);
     let url = |password: &str| format!("rediss://mover:{password}@127.0.0.1:{port}");
-    let said = Import::start(&cluster, &[&url("guess"), "--source-tls-ca", &ca]).ends(1);
+    let said = ImportProcess::start(&cluster, &[&url("guess"), "--source-tls-ca", &ca]).ends(1);
     assert!(said.contains("WRONGPASS") && !said.contains("guess"), "{said}");
-    Import::start(&cluster, &[&url("p%40ss")]).fails_with(&["--source-tls-ca"]);
+    ImportProcess::start(&cluster, &[&url("p%40ss")]).fails_with(&["--source-tls-ca"]);
 
-    let import = Import::start(&cluster, &[&url("p%40ss"), "--source-tls-ca", &ca, "--follow"]);
+    let import =
+        ImportProcess::start(&cluster, &[&url("p%40ss"), "--source-tls-ca", &ca, "--follow"]);
     let import = import.caught_up();
     primary.tell("SELECT 5; SET after 1");
     import.cut_over().succeeds();
@@ -241,16 +244,16 @@ fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
     let (cluster, sources) = (Cluster::of(1), [first.addr.as_str(), &second.addr]);
     write();
     for args in [&[second.url.as_str()][..], &[&first.url, "--scan"]] {
-        Import::start(&cluster, args).succeeds();
+        ImportProcess::start(&cluster, args).succeeds();
         assert_equal(&sources, cluster.addr(0));
         cluster.tell(0, &["FLUSHALL"]);
     }
-    let import = Import::start(&cluster, &[&first.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&first.url, "--follow"]).caught_up();
     second.tell("FLUSHALL");
     import.fails_with(&[&second.addr, "FLUSHALL", "can't be followed"]);
     assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), 200);
 
-    let import = Import::start(&cluster, &[&first.url, "--follow", "--restart"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&first.url, "--follow", "--restart"]).caught_up();
     write();
     import.cut_over().succeeds();
     assert!(is_paused(first) && is_paused(second));
@@ -259,7 +262,7 @@ fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
     shards.iter().for_each(|shard| shard.tell("CLIENT UNPAUSE"));
     let beside =
         [first.url.as_str(), "--follow", "--db", "0:2", "--match", "*:1*", "--add-prefix", "p:"];
-    let import = Import::start(&cluster, &beside).caught_up();
+    let import = ImportProcess::start(&cluster, &beside).caught_up();
     write();
     import.cut_over().succeeds();
     assert_mapped(&sources, cluster.addr(0), "p:", |_, key| key.contains(":1").then_some(2));
@@ -272,25 +275,26 @@ fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() 
     redis.fill();
     redis.tell("ACL SETUSER reader on >secret ~* &* +scan +dump +pttl +select");
     let url = format!("redis://reader:secret@{}", redis.addr);
-    Import::start(&cluster, &[&url]).fails_with(&["rejected PSYNC", "--scan"]);
-    let said = Import::start(&cluster, &[&url, "--scan"]).succeeds();
+    ImportProcess::start(&cluster, &[&url]).fails_with(&["rejected PSYNC", "--scan"]);
+    let said = ImportProcess::start(&cluster, &[&url, "--scan"]).succeeds();
     assert!(said.contains("no functions are copied"), "{said}");
     assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), redis.ask::<i64>("DBSIZE"));
     assert!(cluster.ask::<i64>(0, &["TTL", "expiring"]) > 9000);
     cluster.tell(0, &["FLUSHALL"]);
 
     redis.tell("ACL SETUSER reader +psync -dump");
-    Import::start(&cluster, &[&url, "--follow", "--check"]).fails_with(&["the comparison needs"]);
+    ImportProcess::start(&cluster, &[&url, "--follow", "--check"])
+        .fails_with(&["the comparison needs"]);
 
     redis.tell("ACL SETUSER reader +@all -psync -sync");
     let args = [url.as_str(), "--scan", "--follow", "--restart"];
-    Import::start(&cluster, &args).fails_with(&["notify-keyspace-events"]);
+    ImportProcess::start(&cluster, &args).fails_with(&["notify-keyspace-events"]);
     redis.tell("CONFIG SET notify-keyspace-events EA");
-    let import = Import::start(&cluster, &args).caught_up();
+    let import = ImportProcess::start(&cluster, &args).caught_up();
     redis.tell("SELECT 15; FLUSHDB");
     import.cut_over().fails_with(&["key \"text\" of database 15: the source lacks it"]);
 
-    let import = Import::start(&cluster, &args).caught_up();
+    let import = ImportProcess::start(&cluster, &args).caught_up();
     redis.tell("INCR number; DEL set; RENAME hash renamed; XADD stream * f v; SELECT 2; SET k v");
     // These commands emit no keyspace events.
     await_mark(&redis, &cluster, "mark");
@@ -305,7 +309,8 @@ fn a_scan_import_detects_missing_keys_by_key_count_even_with_compare_0() {
     let redis = Redis::start(&program, &["--notify-keyspace-events", "EA"]);
     let cluster = Cluster::of(1);
     redis.tell("MSET a 1 b 2; SET c 3 EX 9999");
-    let import = Import::start(&cluster, &[&redis.url, "--scan", "--follow", "--compare", "0"]);
+    let import =
+        ImportProcess::start(&cluster, &[&redis.url, "--scan", "--follow", "--compare", "0"]);
     let import = import.caught_up();
     cluster.ask::<i64>(0, &["DEL", "a", "c"]);
     import.cut_over().fails_with(&["database 0 has 3 keys at the source, 1 in the cluster"]);
@@ -323,7 +328,7 @@ fn a_scan_of_a_replica_that_is_behind_waits_for_the_last_write_of_its_primary() 
     let Some(program) = servers::newest() else { return };
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let replica = replica_of(&primary, &program, &["--notify-keyspace-events", "EA"]);
-    let import = Import::start(&cluster, &[&replica.url, "--scan", "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&replica.url, "--scan", "--follow"]).caught_up();
     // A paused replica applies nothing.
     replica.tell("CLIENT PAUSE 2000 WRITE");
     primary.tell("SET last 1");
@@ -342,11 +347,12 @@ fn replicas_that_sentinels_could_promote_accept_no_writes_after_the_cut_over() {
     let args = [replicas[0].url.as_str(), "--cut-over"];
 
     replicas[1].tell("ACL SETUSER default -client|pause");
-    Import::start(&cluster, &args).fails_with(&[&replicas[1].addr, "stop the sentinels first"]);
+    ImportProcess::start(&cluster, &args)
+        .fails_with(&[&replicas[1].addr, "stop the sentinels first"]);
     assert!(!is_paused(&primary) && !is_paused(&replicas[0]));
 
     replicas[1].tell("ACL SETUSER default +@all");
-    let said = Import::start(&cluster, &args).succeeds();
+    let said = ImportProcess::start(&cluster, &args).succeeds();
     for replica in &replicas {
         assert!(said.contains(&replica.addr), "{said}");
         replica.tell("REPLICAOF NO ONE");
@@ -360,7 +366,7 @@ fn an_unreplicated_stream_consumer_on_the_source_does_not_fail_the_cut_over() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("XGROUP CREATE jobs workers $ MKSTREAM");
-    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&redis.url, "--follow"]).caught_up();
     redis.tell("XAUTOCLAIM jobs workers newcomer 0 0");
     import.cut_over().succeeds();
 }
@@ -369,7 +375,7 @@ fn an_unreplicated_stream_consumer_on_the_source_does_not_fail_the_cut_over() {
 fn failover_on_the_source_promotes_a_real_replica_instead_of_the_import_process() {
     let Some(program) = servers::newest() else { return };
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
-    let import = Import::start(&cluster, &[&primary.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&primary.url, "--follow"]).caught_up();
     let replica = replica_of(&primary, &program, &[]);
     await_mark(&primary, &cluster, "mark");
     // During this pause, the import is the only replica that can have the last write.
@@ -386,7 +392,7 @@ fn failover_on_the_source_promotes_a_real_replica_instead_of_the_import_process(
 fn a_cut_over_completes_after_sighup() {
     let Some(program) = servers::newest() else { return };
     let (redis, mut cluster) = (Redis::start(&program, &[]), Cluster::of(1));
-    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&redis.url, "--follow"]).caught_up();
     await_mark(&redis, &cluster, "mark");
     // Pause the node so that the cut-over cannot finish before the signal arrives.
     cluster.pause(0);

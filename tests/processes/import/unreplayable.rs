@@ -4,7 +4,7 @@ use std::fs;
 
 use super::running::{await_mark, while_doing};
 use super::servers::{self, Redis, assert_equal, text};
-use super::{Import, assert_finished};
+use super::{ImportProcess, assert_finished};
 use crate::client::command;
 use crate::cluster::Cluster;
 
@@ -30,7 +30,7 @@ fn a_write_that_cannot_be_replayed_is_copied_and_a_resumed_import_repeats_nothin
         let redis = Redis::start(&program, &[]);
         redis.tell("MSET k 1 n 1");
         let args = [redis.url.as_str(), "--follow"];
-        let import = Import::start(&cluster, &args).caught_up();
+        let import = ImportProcess::start(&cluster, &args).caught_up();
         await_mark(&redis, &cluster, "mark");
         write_as(&redis, line);
         await_mark(&redis, &cluster, "mark");
@@ -39,7 +39,7 @@ fn a_write_that_cannot_be_replayed_is_copied_and_a_resumed_import_repeats_nothin
         let resume = || {
             await_mark(&redis, &cluster, "mark");
             drop(import);
-            Import::start(&cluster, &args).caught_up()
+            ImportProcess::start(&cluster, &args).caught_up()
         };
         let import = while_doing(|| write_more(&redis), resume);
         // This key has expired but is not removed, so during the pause the source includes it in
@@ -61,11 +61,11 @@ fn an_import_resumes_after_the_cluster_has_rejected_an_option_or_a_subcommand() 
         redis.tell("MSET k 1 n 1");
         // This cut-over copies no keys, so the keys must already be equal.
         let args = [redis.url.as_str(), "--follow", "--compare", "0"];
-        let import = Import::start(&cluster, &args).caught_up();
+        let import = ImportProcess::start(&cluster, &args).caught_up();
         await_mark(&redis, &cluster, "mark");
         write_as(&redis, line);
         import.fails_with(&["of key \"k\"", "Run the same command to resume"]);
-        let import = Import::start(&cluster, &args).caught_up();
+        let import = ImportProcess::start(&cluster, &args).caught_up();
         write_more(&redis);
         import.cut_over().succeeds();
         assert_equal(&[&redis.addr], cluster.addr(0));
@@ -80,6 +80,7 @@ fn an_unsupported_write_in_an_aof_fails_with_advice_to_import_an_rdb_file() {
     let file = cluster.dir().join("appendonly.aof");
     for (line, why) in [(REGEX, "regular expr"), (UNKNOWN_OPTION, "syntax error")] {
         fs::write(&file, command(&Vec::from_iter(line.split(' '))).get_packed_command()).unwrap();
-        Import::start(&cluster, &[&text(&file)]).fails_with(&[why, "import an RDB file instead"]);
+        ImportProcess::start(&cluster, &[&text(&file)])
+            .fails_with(&[why, "import an RDB file instead"]);
     }
 }

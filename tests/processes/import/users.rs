@@ -4,7 +4,7 @@ use std::fs;
 
 use redis::Value;
 
-use super::Import;
+use super::ImportProcess;
 use super::servers::{self, Redis, ask, text};
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
@@ -33,9 +33,9 @@ fn imported_users_keep_their_passwords_and_their_key_patterns_get_the_prefix() {
     let sources = all.iter().map(|redis| redis.url.clone()).chain([text(&acl), text(&conf)]);
     for source in sources {
         let args = [source.as_str(), "--users", "--db", "0:3", "--add-prefix", "a:"];
-        Import::start(&cluster, &[&args[..], &["--check"]].concat()).succeeds();
+        ImportProcess::start(&cluster, &[&args[..], &["--check"]].concat()).succeeds();
         assert_eq!(cluster.ask::<Vec<String>>(0, &["ACL", "USERS"]), ["default"]);
-        let said = Import::start(&cluster, &args).succeeds();
+        let said = ImportProcess::start(&cluster, &args).succeeds();
         assert!(said.contains("users       2") && said.contains("default is not copied"), "{said}");
         for line in ["SET a:cache:1 v", "GET a:shared:1", "RPUSH a:jobs x", "SELECT 3"] {
             assert!(may(&cluster, ["app", "second"], line), "{source}: {line}");
@@ -46,7 +46,7 @@ fn imported_users_keep_their_passwords_and_their_key_patterns_get_the_prefix() {
         assert!(!may(&cluster, ["app", "guess"], "GET a:cache:1"));
         assert!(!may(&cluster, ["former", "secret"], "PING"));
         // A repeated import succeeds, because the existing users are identical.
-        Import::start(&cluster, &args).succeeds();
+        ImportProcess::start(&cluster, &args).succeeds();
         cluster.ask::<i64>(0, &["ACL", "DELUSER", "app", "former"]);
         cluster.tell(0, &["FLUSHALL"]);
     }
@@ -68,7 +68,7 @@ fn overwriting_a_user_needs_replace_users_and_never_affects_the_importing_user()
     fs::write(&password, "secret").unwrap();
     let import = |more: &[&str]| {
         let login = [redis.url.as_str(), "--user", "admin", "--password-file", &password];
-        Import::start(&cluster, &[&login, more].concat())
+        ImportProcess::start(&cluster, &[&login, more].concat())
     };
     import(&["--users"]).fails_with(&["\"app\"", "--replace-users, or --skip-user app"]);
     assert_eq!(cluster.ask::<Vec<String>>(0, &["ACL", "USERS"]).len(), 3);

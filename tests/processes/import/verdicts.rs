@@ -6,7 +6,7 @@ use std::fs;
 
 use redis::Value;
 
-use super::Import;
+use super::ImportProcess;
 use super::servers::{self, Redis, ask, assert_equal, text};
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
@@ -35,7 +35,7 @@ fn consumer_groups_match_the_source_even_if_the_cut_over_compares_only_one_key()
             |lines: &str| (0..20).for_each(|n| redis.tell(&lines.replace('#', &n.to_string())));
         on_each("XADD s# 1 f v; XGROUP CREATE s# g 0; XREADGROUP GROUP g ann STREAMS s# >");
         let import =
-            Import::start(&cluster, &[&redis.url, "--follow", "--compare", "1"]).caught_up();
+            ImportProcess::start(&cluster, &[&redis.url, "--follow", "--compare", "1"]).caught_up();
         on_each(
             "XADD s# 2 f v; XADD s# 3 f v; XREADGROUP GROUP g ann COUNT 1 STREAMS s# >
             XREADGROUP GROUP g ann STREAMS s# 0; XAUTOCLAIM s# g newcomer 9999999 0",
@@ -71,7 +71,7 @@ fn the_comparison_covers_all_stream_metadata_and_hashes_with_an_expired_field() 
     for key in ["revived", "longer", "timed"] {
         redis.tell(&format!("HSET {key} old 1 kept 1; HPEXPIRE {key} 1 FIELDS 1 old"));
     }
-    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&redis.url, "--follow"]).caught_up();
     let others = [
         ("text", "SETRANGE text 9 x"),
         ("counted", "PFADD counted b"),
@@ -92,7 +92,7 @@ fn a_cut_over_succeeds_after_commands_with_implementation_dependent_results() {
     let cluster = Cluster::of(1);
     for program in servers::all() {
         let redis = unusual(&program);
-        let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+        let import = ImportProcess::start(&cluster, &[&redis.url, "--follow"]).caught_up();
         redis.eval(
             "for n = 1, 60 do
                 redis.call('PFADD', 'sketch', n) redis.call('SADD', 'set', 'm' .. n)
@@ -126,7 +126,7 @@ fn follow_replays_writes_with_arguments_that_only_the_source_accepts() {
         let redis = unusual(&program);
         let code = "#!lua name=both\nredis.register_function('one', function() return 1 end)";
         let import =
-            Import::start(&cluster, &[&redis.url, "--follow", "--skip", "tmp*"]).caught_up();
+            ImportProcess::start(&cluster, &[&redis.url, "--follow", "--skip", "tmp*"]).caught_up();
         load(&redis.addr, code);
         redis.tell(
             "DEBUG SET-ACTIVE-EXPIRE 0; SELECT 17; FLUSHDB; SWAPDB 18 19; SWAPDB 0 1; SELECT 0
@@ -155,8 +155,9 @@ fn follow_replays_writes_with_arguments_that_only_the_source_accepts() {
 fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_refuse() {
     let cluster = Cluster::of(1);
     let flags = ["--appendonly", "yes", "--appendfsync", "always", "--databases", "20"];
-    let check =
-        |redis: &Redis| Import::start(&cluster, &[&text(&redis.path("appendonlydir")), "--check"]);
+    let check = |redis: &Redis| {
+        ImportProcess::start(&cluster, &[&text(&redis.path("appendonlydir")), "--check"])
+    };
     if let Some(program) = servers::newest() {
         let redis = Redis::start(&program, &flags);
         redis.tell(&format!(
@@ -188,7 +189,8 @@ fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_re
     let library = "can't load the library \"#!lua name=own\"";
     check(&redis)
         .fails_with(&["\"inside\" of database 0: Quorate does not support BYPOLYGON", library]);
-    Import::start(&cluster, &[&redis.url, "--check"]).fails_with(&[library, "VALKEY_VERSION"]);
+    ImportProcess::start(&cluster, &[&redis.url, "--check"])
+        .fails_with(&[library, "VALKEY_VERSION"]);
 }
 
 #[test]
@@ -197,11 +199,11 @@ fn check_rejects_a_function_name_conflict_and_merging_an_aof() {
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     load(&redis.addr, "#!lua name=theirs\nredis.register_function('f', function() end)");
     load(cluster.addr(0), "#!lua name=ours\nredis.register_function('F', function() end)");
-    Import::start(&cluster, &[&redis.save(), "--check"])
+    ImportProcess::start(&cluster, &[&redis.save(), "--check"])
         .fails_with(&["\"ours\"", "FUNCTION DELETE"]);
 
     let path = cluster.dir().join("appendonly.aof");
     fs::write(&path, "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n").unwrap();
-    Import::start(&cluster, &[&text(&path), "--merge", "--check"])
+    ImportProcess::start(&cluster, &[&text(&path), "--merge", "--check"])
         .fails_with(&["--merge can't replay"]);
 }

@@ -11,7 +11,7 @@ use super::{contents, names, next_backup, restored, shown};
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode, ON_DISK};
 use crate::patience::{LONG, until};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 use crate::{http, quorate};
 
 /// Flags for one backup at startup and one archive file per second.
@@ -66,7 +66,7 @@ fn undo_a_flush(
     other: &[&str],
     kill: impl Fn(&mut Cluster, usize),
 ) {
-    let load = Load::start(cluster, 2);
+    let load = WriteLoad::start(cluster, 2);
     load.go_on(30);
     let leader = cluster.leader();
     archived(cluster, leader);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::cluster::Cluster;
 use crate::patience::{LONG, say, until};
 use crate::seed::Random;
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 use crate::{http, quorate};
 
 /// Each round runs all of [`OPERATIONS`] in a random order.
@@ -263,7 +263,7 @@ impl Operator {
 fn every_member_has_the_settings_and_the_writes_after_random_operations() {
     let mut operator = Operator::new(Cluster::of(3));
     say(&format!("to repeat: {}", operator.cluster.again()));
-    let load = Load::start(&operator.cluster, 2);
+    let load = WriteLoad::start(&operator.cluster, 2);
     for _ in 0..ROUNDS {
         let mut operations = OPERATIONS.to_vec();
         while !operations.is_empty() {

@@ -11,7 +11,7 @@ use crate::import::backups::{self, add, backup, counts, tell};
 use crate::import::etcd::{Etcd, contents};
 use crate::import::running::{await_mark, redis_cluster, while_doing};
 use crate::import::servers::{self, Redis, assert_equal, text};
-use crate::import::{Import, assert_finished};
+use crate::import::{ImportProcess, assert_finished};
 use crate::patience::{LONG, until};
 use crate::quorate;
 use crate::redis_differential::reference::ReferenceKind;
@@ -43,7 +43,8 @@ fn an_import_fills_all_shards_and_redis_loads_the_same_data_from_an_export() {
         ENGINES.into_iter().zip([(newest, "any"), (valkey, "valkey")])
     {
         let (cluster, redis) = (with_shards(engine), Redis::start(&program, &[]));
-        let (addr, import) = (cluster.addr(0), |args: &[&str]| Import::start(&cluster, args));
+        let (addr, import) =
+            (cluster.addr(0), |args: &[&str]| ImportProcess::start(&cluster, args));
         redis.fill();
         redis.eval("for n = 1, 5000 do redis.call('SET', n, n) end");
         redis.tell("ACL SETUSER app on nopass ~* +get");
@@ -94,7 +95,8 @@ fn an_aof_import_resumes_after_one_shard_was_full_and_runs_no_command_twice() {
     let places = [&["--add-prefix", "p:"][..], &["--db", "0"], &[], &[]];
     for (place, source) in places.into_iter().zip([&redis.save(), &aof, &aof, &aof]) {
         let args = [&[source.as_str(), "--restart"], place].concat();
-        Import::start(&cluster, &args).fails_with(&["config set max-memory", "the same command"]);
+        ImportProcess::start(&cluster, &args)
+            .fails_with(&["config set max-memory", "the same command"]);
     }
     cluster.tell(0, &["CONFIG", "SET", "maxmemory", "1gb"]);
     // Both halves of the largest shard must resume from that shard's import position.
@@ -112,7 +114,11 @@ fn an_aof_import_resumes_after_one_shard_was_full_and_runs_no_command_twice() {
 
     cluster.tell(0, &["FLUSHALL"]);
     redis.tell("RENAME a e");
-    Import::start(&cluster, &[&aof]).fails_with(&["\"RENAME\"", "with shards", "an RDB file"]);
+    ImportProcess::start(&cluster, &[&aof]).fails_with(&[
+        "\"RENAME\"",
+        "with shards",
+        "an RDB file",
+    ]);
     assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
 }
 
@@ -135,11 +141,11 @@ fn a_redis_cluster_is_followed_through_the_death_of_a_machine_and_of_the_import(
     let args = [first.url.as_str(), "--follow"];
     write();
     let import = while_doing(write, || {
-        let import = Import::through(&cluster, 0, &args).caught_up();
+        let import = ImportProcess::through(&cluster, 0, &args).caught_up();
         cluster.kill(&[0]);
         arrives(&cluster);
         drop(import);
-        Import::start(&cluster, &args).caught_up()
+        ImportProcess::start(&cluster, &args).caught_up()
     });
     import.signal(Signal::STOP);
     second.tell("MULTI; SET a mine PX 1; PERSIST a; SET {a}clock 1 PX 1; EXEC");
@@ -157,7 +163,7 @@ fn cross_slot_writes_from_redis_and_keys_from_etcd_are_imported_into_one_cluster
     let Some(program) = servers::newest() else { return };
     let (cluster, redis) = (with_shards(&[]), Redis::start(&program, &[]));
     redis.tell("MSET a 1 b 2 c 3 d 4");
-    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    let import = ImportProcess::start(&cluster, &[&redis.url, "--follow"]).caught_up();
     redis.tell("FLUSHALL; MSET a 5 e 6; RENAME a b; SADD s 1; SUNIONSTORE c s; MOVE s 3; INCR e");
     import.cut_over().succeeds();
     assert_equal(&[&redis.addr], cluster.addr(0));
@@ -197,8 +203,8 @@ fn importing_a_backup_migrates_an_unsharded_cluster_to_four_and_then_three_shard
         assert_equal(&[old.addr(0)], new.addr(0));
 
         let from = |scheme: &str| format!("{scheme}://{}", old.addr(0));
-        Import::start(&new, &[&from("redis"), "--only-users"]).succeeds();
-        Import::start(&new, &[&from("etcd")]).succeeds();
+        ImportProcess::start(&new, &[&from("redis"), "--only-users"]).succeeds();
+        ImportProcess::start(&new, &[&from("etcd")]).succeeds();
         assert_eq!(new.ask::<Vec<String>>(0, &["ACL", "USERS"]), ["app", "default"]);
         old = new;
     }

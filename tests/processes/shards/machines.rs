@@ -9,11 +9,11 @@ use crate::gate::GatedProxy;
 use crate::http;
 use crate::patience::{LONG, until};
 use crate::quorate::{done, run};
-use crate::writer::Load;
+use crate::writer::WriteLoad;
 
 /// Stops the load, and checks that all of its writes are present in all shards.
 #[track_caller]
-fn prove(load: Load, cluster: &Cluster) {
+fn prove(load: WriteLoad, cluster: &Cluster) {
     load.go_on(60);
     until("the load has reached every shard", LONG, || {
         let listed = shards(cluster, cluster.running()[0])?;
@@ -49,7 +49,7 @@ pub(super) fn alone(flags: &[&str]) -> Cluster {
 fn no_write_is_lost_when_one_machine_is_killed_and_then_all() {
     for flags in ENGINES {
         let mut cluster = three_machines(flags);
-        let load = Load::start(&cluster, 3);
+        let load = WriteLoad::start(&cluster, 3);
         load.go_on(60);
         let victim = (0..3).max_by_key(|node| leads(&cluster, *node).unwrap()).unwrap();
         cluster.kill(&[victim]);
@@ -77,7 +77,7 @@ fn machines_that_are_killed_while_they_bootstrap_make_each_shard_once() {
         cluster.restart_after_kill(node);
     }
     wait_for_members(&cluster, "n1 n2 n3");
-    prove(Load::start(&cluster, 2), &cluster);
+    prove(WriteLoad::start(&cluster, 2), &cluster);
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn machines_join_and_leave_until_none_of_the_first_is_left() {
         cluster.add_with_flags(JoinMode::Bootstrap, &["--shards", "4"]);
         let first = cluster.addr(0).to_owned();
         let (second, third) = (cluster.plan(&["--join", &first]), cluster.plan(&[]));
-        let load = Load::start(&cluster, 2);
+        let load = WriteLoad::start(&cluster, 2);
         load.go_on(60);
         cluster.restart(second);
         wait_for_members(&cluster, "n1 n2");
@@ -108,7 +108,7 @@ fn machines_join_and_leave_until_none_of_the_first_is_left() {
 #[test]
 fn a_node_that_lost_a_shard_directory_or_its_disk_rejoins_all_shards() {
     let mut cluster = three_machines(&["--replace-lost"]);
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     for (node, lost) in [(0, "shards/2"), (1, "shards/3/log"), (2, "")] {
         load.go_on(40);
         cluster.kill(&[node]);
@@ -173,7 +173,7 @@ fn the_member_policy_replaces_a_dead_voter_with_a_spare_in_all_shards() {
     done(&[&["member", "policy", "--addr", cluster.addr(1)], &policy[..]].concat());
     cluster.add(JoinMode::Join);
     wait_for_members(&cluster, "n1 n2 n3 (n4)");
-    let load = Load::start(&cluster, 2);
+    let load = WriteLoad::start(&cluster, 2);
     cluster.kill(&[0]);
     wait_for_members(&cluster, "n2 n3 n4");
     prove(load, &cluster);

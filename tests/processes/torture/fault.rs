@@ -62,7 +62,7 @@ pub(super) const OF_MEMBERS: &[Fault] = &[
 
 /// A scheduled action that ends a fault.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Repair {
+pub(super) enum RepairAction {
     Start(usize),
     Resume(usize),
     /// Heals the network, unless a newer network fault has replaced the one with this number.

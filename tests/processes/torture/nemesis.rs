@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Plan;
-use super::fault::{ALWAYS, Fault, OF_CLOCKS, OF_DISKS, OF_MEMBERS, ON_WIRES, Repair};
+use super::fault::{ALWAYS, Fault, OF_CLOCKS, OF_DISKS, OF_MEMBERS, ON_WIRES, RepairAction};
 use super::operator::{Operation, OperationResult, Operator};
 use super::roster::{ExpectedMembers, MemberState};
 use crate::cluster::{Cluster, JoinMode};
@@ -66,7 +66,7 @@ pub(super) struct Nemesis<'a> {
     operators: Vec<Operator>,
     random: Random,
     kinds: Vec<Fault>,
-    agenda: BTreeMap<(Instant, u64), Repair>,
+    agenda: BTreeMap<(Instant, u64), RepairAction>,
     orders: u64,
     /// The number of network faults so far, which identifies the current one.
     pictures: u64,
@@ -140,7 +140,7 @@ impl<'a> Nemesis<'a> {
         Duration::from_millis((from + self.random.below(to - from)) as u64)
     }
 
-    fn later(&mut self, after: Duration, act: Repair) {
+    fn later(&mut self, after: Duration, act: RepairAction) {
         self.orders += 1;
         self.agenda.insert((Instant::now() + after, self.orders), act);
     }
@@ -188,31 +188,31 @@ impl<'a> Nemesis<'a> {
         self.hear_operators();
     }
 
-    fn carry_out(&mut self, act: Repair) {
+    fn carry_out(&mut self, act: RepairAction) {
         match act {
-            Repair::Start(node) => {
+            RepairAction::Start(node) => {
                 if !self.runs(node) && self.roster.live().contains(&node) {
                     self.cluster.restart(node);
                 }
             }
-            Repair::Resume(node) => {
+            RepairAction::Resume(node) => {
                 if self.patients[node].paused && self.runs(node) {
                     self.cluster.resume(node);
                 }
                 self.patients[node].paused = false;
             }
-            Repair::Heal(picture) => {
+            RepairAction::Heal(picture) => {
                 if let Some(wire) = self.wire.as_mut().filter(|_| picture == self.pictures) {
                     wire.set_all(LinkRule::default());
                 }
             }
-            Repair::SetClock(node, ahead) => {
+            RepairAction::SetClock(node, ahead) => {
                 if let Some(clock) = &self.patients[node].clock {
                     clock.set_ahead(ahead);
                     self.patients[node].wrong_clock = ahead != 0;
                 }
             }
-            Repair::LetSync(node, number) => {
+            RepairAction::LetSync(node, number) => {
                 if self.patients[node].hurt.as_ref().is_some_and(|hurt| hurt.2 == number) {
                     self.let_sync(node);
                 }
@@ -251,7 +251,7 @@ impl<'a> Nemesis<'a> {
                 self.surprises.push(format!("n{} ended by itself: {status}: {why}", node + 1));
             }
             let after = self.within_ms(50, 1_500);
-            self.later(after, Repair::Start(node));
+            self.later(after, RepairAction::Start(node));
         }
     }
 
@@ -309,7 +309,7 @@ impl<'a> Nemesis<'a> {
                 self.cluster.pause(node);
                 self.patients[node].paused = true;
                 let after = self.within_ms(100, 4_000);
-                self.later(after, Repair::Resume(node));
+                self.later(after, RepairAction::Resume(node));
             }
             Fault::ClockJump | Fault::ClockDrift => return self.move_clock(node, fault),
             Fault::SlowSync | Fault::FailSync => {
@@ -330,7 +330,7 @@ impl<'a> Nemesis<'a> {
         let patient = &mut self.patients[node];
         (patient.paused, patient.may_end_until) = (false, None);
         let after = self.within_ms(0, 2_000);
-        self.later(after, Repair::Start(node));
+        self.later(after, RepairAction::Start(node));
         true
     }
 
@@ -409,17 +409,17 @@ impl<'a> Nemesis<'a> {
             // Jump by seconds or by hours.
             let most_s = if self.random.below(2) == 0 { 20 } else { 24 * 3600 };
             let ahead = i64::try_from(self.random.below(most_s * 1000)).unwrap() + 1;
-            self.carry_out(Repair::SetClock(node, sign * ahead));
+            self.carry_out(RepairAction::SetClock(node, sign * ahead));
         } else {
             // Run the clock at double speed or stop it, in steps of 20 ms.
             let steps = i64::try_from(lasts.as_millis() / 20).unwrap();
             for step in 1..=steps {
                 let after = Duration::from_millis(u64::try_from(step * 20).unwrap());
-                self.later(after, Repair::SetClock(node, sign * step * 20));
+                self.later(after, RepairAction::SetClock(node, sign * step * 20));
             }
             self.patients[node].wrong_clock = true;
         }
-        self.later(lasts + LOOK, Repair::SetClock(node, 0));
+        self.later(lasts + LOOK, RepairAction::SetClock(node, 0));
         true
     }
 
@@ -442,7 +442,7 @@ impl<'a> Nemesis<'a> {
         self.hurts += 1;
         self.patients[node].hurt = Some((fault, strace, self.hurts));
         let after = self.within_ms(500, 3_000);
-        self.later(after, Repair::LetSync(node, self.hurts));
+        self.later(after, RepairAction::LetSync(node, self.hurts));
     }
 
     fn cut(&mut self, node: usize, fault: Fault) {
@@ -480,22 +480,22 @@ impl<'a> Nemesis<'a> {
             }
         }
         self.pictures += 1;
-        self.later(lasts, Repair::Heal(self.pictures));
+        self.later(lasts, RepairAction::Heal(self.pictures));
     }
 
     /// Ends all faults. Waits until the operators have finished, all members are ready, and removed
     /// nodes have stopped. A node may still exit because of an earlier failed fsync.
     pub(super) fn make_peace(&mut self) {
         self.agenda.clear();
-        self.carry_out(Repair::Heal(self.pictures));
+        self.carry_out(RepairAction::Heal(self.pictures));
         for node in 0..self.patients.len() {
-            self.carry_out(Repair::SetClock(node, 0));
-            self.carry_out(Repair::Resume(node));
+            self.carry_out(RepairAction::SetClock(node, 0));
+            self.carry_out(RepairAction::Resume(node));
             self.let_sync(node);
         }
         let peace = Instant::now();
         for node in self.roster.live() {
-            self.carry_out(Repair::Start(node));
+            self.carry_out(RepairAction::Start(node));
         }
         until("the last orders are carried out", 4 * LONG, || {
             self.look_around();

@@ -9,7 +9,7 @@ use crate::http::request;
 use crate::patience::{LONG, until};
 
 /// A name and a password, and the user that they log in as.
-type Login = (&'static str, &'static str, Option<&'static str>);
+type LoginCase = (&'static str, &'static str, Option<&'static str>);
 
 fn base64(text: &str) -> String {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -53,7 +53,7 @@ fn over_etcd(addr: &str, name: &str, password: &str) -> Option<String> {
     Some(user.expect("the token is valid").to_owned())
 }
 
-fn assert_logins(addr: &str, logins: &[Login]) {
+fn assert_logins(addr: &str, logins: &[LoginCase]) {
     for (name, password, expected) in logins {
         let basic = format!("Basic {}", base64(&format!("{name}:{password}")));
         let found = [

@@ -31,7 +31,7 @@ impl fmt::Display for Level {
     }
 }
 
-type Commands = Result<Vec<CommandLine>, Box<dyn Error>>;
+type CommandsResult = Result<Vec<CommandLine>, Box<dyn Error>>;
 
 #[derive(Clone, Copy)]
 pub(super) enum SuiteAction {
@@ -42,7 +42,7 @@ pub(super) enum SuiteAction {
     /// The options of a `cargo test` in the optimized build.
     OptimizedTest(&'static str),
     /// Commands that depend on the checkout, or on the seed of the run. The gate's seed is 0.
-    Computed(fn(u32) -> Commands),
+    Computed(fn(u32) -> CommandsResult),
 }
 
 #[derive(Clone, Copy)]
@@ -117,7 +117,7 @@ impl Suite {
     }
 }
 
-fn expand(lines: &[&str]) -> Commands {
+fn expand(lines: &[&str]) -> CommandsResult {
     let mut commands = Vec::new();
     for line in lines {
         commands.extend(placeholders::commands(&Vec::from_iter(line.split_whitespace()))?);

@@ -4,13 +4,13 @@ use crate::command::subcommand;
 use crate::{Args, ErrorCode, Reply, ReplyError, Spec};
 
 /// The prefix of the error that a script receives when the ACL denies one of its calls. The text of
-/// [`Denied::brief`] follows the prefix.
+/// [`AclDenial::brief`] follows the prefix.
 pub const IN_SCRIPT: &str = "ACL failure in script: ";
 
 /// The permission that a user is missing. If the user's selectors deny a command for different
 /// reasons, the variant declared last is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Denied {
+pub enum AclDenial {
     /// The user may not run the command.
     Command,
     /// The user may not access the key at this argument index.
@@ -23,7 +23,7 @@ pub enum Denied {
     AllData,
 }
 
-impl Denied {
+impl AclDenial {
     /// Returns the detailed denial message that ACL DRYRUN reports.
     pub fn text(self, user: &[u8], spec: &Spec, args: Args<'_>) -> Vec<u8> {
         let about = |what: &[u8], kind: &str| {
@@ -89,7 +89,7 @@ impl Denied {
     }
 }
 
-/// The kind of permission that the text of [`Denied::brief`] reports as missing. Only that text
+/// The kind of permission that the text of [`AclDenial::brief`] reports as missing. Only that text
 /// reaches a script's client, or a command-line tool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MissingPermission<'a> {
@@ -102,7 +102,7 @@ pub enum MissingPermission<'a> {
 }
 
 impl<'a> MissingPermission<'a> {
-    /// Parses the text of [`Denied::brief`].
+    /// Parses the text of [`AclDenial::brief`].
     pub fn of(brief: &'a str) -> Self {
         match brief.split_once(" to run the '") {
             Some((_, rest)) => Self::Command(rest.split(['\'', '|']).next().unwrap_or(rest)),
@@ -133,12 +133,16 @@ mod tests {
         let (spec, args) = (command::spec(CommandId::Client), OwnedArgs::new(["CLIENT", "LIST"]));
         for (denied, text, missing) in [
             (
-                Denied::Command,
+                AclDenial::Command,
                 "User ann has no permissions to run the 'client|list' command",
                 MissingPermission::Command("client"),
             ),
-            (Denied::Key(1), "No permissions to access a key", MissingPermission::Key),
-            (Denied::Channel(1), "No permissions to access a channel", MissingPermission::Channel),
+            (AclDenial::Key(1), "No permissions to access a key", MissingPermission::Key),
+            (
+                AclDenial::Channel(1),
+                "No permissions to access a channel",
+                MissingPermission::Channel,
+            ),
         ] {
             assert_eq!(denied.brief(b"ann", spec, args.as_args()), text);
             let error = ReplyError::from_spelled(format!("ERR ACL failure in script: {text}"));

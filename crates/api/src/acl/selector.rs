@@ -6,7 +6,7 @@ use crate::command::{self, Categories, Flags};
 use crate::{Args, CommandId, Kind, Spec, glob};
 
 use super::allowed::{AllowedCommands, RuleTarget, named, place};
-use super::denied::Denied;
+use super::denied::AclDenial;
 
 /// The reason why an ACL rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -394,13 +394,13 @@ impl Selector {
         spec: &'static Spec,
         row: Option<&'static Subcommand>,
         args: Args<'_>,
-    ) -> Option<Denied> {
+    ) -> Option<AclDenial> {
         // Commands such as AUTH need no permission. Otherwise a client could not log in as another
         // user. SENTINEL, which only reads, needs none either, because rules that were written for
         // Redis never name it.
         let is_free = spec.flags.has(Flags::NO_AUTH) || spec.id == CommandId::Sentinel;
         if !is_free && !self.allowed.allows(place(spec, row), args.get(1)) {
-            return Some(Denied::Command);
+            return Some(AclDenial::Command);
         }
         if !self.all_keys
             && let Some(key) = self.denied_key(spec, row, args)
@@ -417,7 +417,7 @@ impl Selector {
         };
         let is_pattern = spec.id == CommandId::Psubscribe;
         let mut channels = channels.filter(|at| !self.has_channel(args.at(*at), is_pattern));
-        channels.next().map(Denied::Channel)
+        channels.next().map(AclDenial::Channel)
     }
 
     fn denied_key(
@@ -425,12 +425,12 @@ impl Selector {
         spec: &'static Spec,
         row: Option<&'static Subcommand>,
         args: Args<'_>,
-    ) -> Option<Denied> {
+    ) -> Option<AclDenial> {
         let uses = spec.uses_in(row.map_or(spec.uses, |row| row.uses), args);
         for (nth, at) in spec.key_positions(args).enumerate() {
             let uses = uses.get(nth).or(uses.last()).copied().unwrap_or_default();
             if uses != "not_key" && !self.has_key(args.at(at), Access::of(uses)) {
-                return Some(Denied::Key(at));
+                return Some(AclDenial::Key(at));
             }
         }
         None

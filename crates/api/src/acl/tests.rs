@@ -23,14 +23,14 @@ fn spec(line: &str) -> (&'static Spec, OwnedArgs) {
     (command::lookup(args.as_args().at(0)).unwrap(), args)
 }
 
-fn check(user: &User, line: &str) -> Result<(), Denied> {
+fn check(user: &User, line: &str) -> Result<(), AclDenial> {
     let (spec, args) = spec(line);
     user.check(spec, args.as_args())
 }
 
 /// Asserts that `rules` permit the `allowed` commands, and reject each `denied` command for the
 /// given reason.
-fn expect(rules: &str, allowed: &[&str], denied: &[(&str, Denied)]) {
+fn expect(rules: &str, allowed: &[&str], denied: &[(&str, AclDenial)]) {
     let user = user(rules);
     for line in allowed {
         assert_eq!(check(&user, line), Ok(()), "{rules}: {line}");
@@ -43,7 +43,7 @@ fn expect(rules: &str, allowed: &[&str], denied: &[(&str, Denied)]) {
 #[test]
 fn acl_rules_for_the_module_command_are_valid_and_leave_an_admin_unrestricted() {
     assert!(user("~* &* +@all -module -module|load").is_unrestricted());
-    expect("+module|list", &["MODULE LIST"], &[("MODULE HELP", Denied::Command)]);
+    expect("+module|list", &["MODULE LIST"], &[("MODULE HELP", AclDenial::Command)]);
 }
 
 #[test]
@@ -194,27 +194,27 @@ fn commands_are_allowed_by_name_category_and_subcommand() {
     expect(
         "~* &* +get",
         &["GET a", "AUTH x", "QUIT"],
-        &[("SET a 1", Denied::Command), ("PING", Denied::Command)],
+        &[("SET a 1", AclDenial::Command), ("PING", AclDenial::Command)],
     );
     expect(
         "~* &* +@all -@write +set",
         &["GET a", "SET a 1", "PING"],
-        &[("DEL a", Denied::Command), ("XGROUP CREATE a g $", Denied::Command)],
+        &[("DEL a", AclDenial::Command), ("XGROUP CREATE a g $", AclDenial::Command)],
     );
     expect(
         "~* +@read -get",
         &["MGET a", "XINFO STREAM a"],
-        &[("GET a", Denied::Command), ("XGROUP CREATE a g $", Denied::Command)],
+        &[("GET a", AclDenial::Command), ("XGROUP CREATE a g $", AclDenial::Command)],
     );
     expect(
         "+config|get +client -client|kill",
         &["CONFIG GET x", "CLIENT ID"],
-        &[("CONFIG SET a b", Denied::Command), ("CLIENT KILL a", Denied::Command)],
+        &[("CONFIG SET a b", AclDenial::Command), ("CLIENT KILL a", AclDenial::Command)],
     );
     expect(
         "+select|0 +@all -debug +debug|sleep -select +select|0",
         &["SELECT 0", "DEBUG SLEEP 0"],
-        &[("SELECT 1", Denied::Command), ("DEBUG ERROR x", Denied::Command)],
+        &[("SELECT 1", AclDenial::Command), ("DEBUG ERROR x", AclDenial::Command)],
     );
 }
 
@@ -236,38 +236,42 @@ fn key_permissions_depend_on_the_kind_of_access() {
             "KEYS *",
         ],
         &[
-            ("GET other", Denied::Key(1)),
-            ("MGET app:1 other", Denied::Key(2)),
-            ("SET shared:1 x", Denied::Key(1)),
-            ("GET log:1", Denied::Key(1)),
-            ("SET log:1 x GET", Denied::Key(1)),
-            ("EXISTS other", Denied::Key(1)),
-            ("COPY app:1 shared:1", Denied::Key(2)),
-            ("ZUNIONSTORE app:1 2 shared:1 log:2", Denied::Key(4)),
-            ("SORT app:1 STORE shared:1", Denied::Key(3)),
-            ("EVAL x 1 other", Denied::Key(3)),
-            ("OBJECT ENCODING other", Denied::Key(2)),
-            ("WATCH other", Denied::Key(1)),
-            ("XREAD STREAMS app:1 other 0 0", Denied::Key(3)),
-            ("XREADGROUP COUNT 1 GROUP g streams STREAMS other >", Denied::Key(7)),
+            ("GET other", AclDenial::Key(1)),
+            ("MGET app:1 other", AclDenial::Key(2)),
+            ("SET shared:1 x", AclDenial::Key(1)),
+            ("GET log:1", AclDenial::Key(1)),
+            ("SET log:1 x GET", AclDenial::Key(1)),
+            ("EXISTS other", AclDenial::Key(1)),
+            ("COPY app:1 shared:1", AclDenial::Key(2)),
+            ("ZUNIONSTORE app:1 2 shared:1 log:2", AclDenial::Key(4)),
+            ("SORT app:1 STORE shared:1", AclDenial::Key(3)),
+            ("EVAL x 1 other", AclDenial::Key(3)),
+            ("OBJECT ENCODING other", AclDenial::Key(2)),
+            ("WATCH other", AclDenial::Key(1)),
+            ("XREAD STREAMS app:1 other 0 0", AclDenial::Key(3)),
+            ("XREADGROUP COUNT 1 GROUP g streams STREAMS other >", AclDenial::Key(7)),
         ],
     );
 }
 
 #[test]
 fn sync_and_monitor_are_only_for_those_who_may_read_all_keys() {
-    expect("+@all ~app:* %W~*", &[], &[("SYNC", Denied::AllData), ("MONITOR", Denied::AllData)]);
-    expect("+@read ~*", &[], &[("SYNC", Denied::Command)]);
+    expect(
+        "+@all ~app:* %W~*",
+        &[],
+        &[("SYNC", AclDenial::AllData), ("MONITOR", AclDenial::AllData)],
+    );
+    expect("+@read ~*", &[], &[("SYNC", AclDenial::Command)]);
     expect("+sync %R~*", &["SYNC"], &[]);
 }
 
 #[test]
 fn sort_with_key_patterns_requires_read_access_to_all_keys() {
-    let by = Denied::AllKeys("BY");
+    let by = AclDenial::AllKeys("BY");
     expect(
         "+@all ~l",
         &["SORT l", "SORT l BY nosort", "SORT l LIMIT 0 1 ALPHA"],
-        &[("SORT l BY w*", by), ("SORT_RO l LIMIT 0 1 GET #", Denied::AllKeys("GET"))],
+        &[("SORT l BY w*", by), ("SORT_RO l LIMIT 0 1 GET #", AclDenial::AllKeys("GET"))],
     );
     expect("+@all ~l %R~*", &["SORT l BY w* GET #"], &[]);
     let (spec, args) = spec("SORT l BY w*");
@@ -287,10 +291,10 @@ fn channels_are_matched_by_name_and_channel_patterns_literally() {
             "UNSUBSCRIBE other",
         ],
         &[
-            ("PUBLISH other x", Denied::Channel(1)),
-            ("SPUBLISH other x", Denied::Channel(1)),
-            ("SUBSCRIBE news:1 other", Denied::Channel(2)),
-            ("PSUBSCRIBE news:1*", Denied::Channel(1)),
+            ("PUBLISH other x", AclDenial::Channel(1)),
+            ("SPUBLISH other x", AclDenial::Channel(1)),
+            ("SUBSCRIBE news:1 other", AclDenial::Channel(2)),
+            ("PSUBSCRIBE news:1*", AclDenial::Channel(1)),
         ],
     );
 }
@@ -300,26 +304,30 @@ fn one_of_several_selectors_must_allow_all_of_a_command() {
     expect(
         "+get ~a (+set ~b) (+mget ~a ~b)",
         &["GET a", "SET b 1", "MGET a b"],
-        &[("SET a 1", Denied::Key(1)), ("DEL a", Denied::Command), ("MGET b c", Denied::Key(2))],
+        &[
+            ("SET a 1", AclDenial::Key(1)),
+            ("DEL a", AclDenial::Command),
+            ("MGET b c", AclDenial::Key(2)),
+        ],
     );
 }
 
 #[test]
 fn a_denial_has_the_same_message_as_in_redis() {
-    let told = |line: &str, denied: Denied| {
+    let told = |line: &str, denied: AclDenial| {
         let (spec, args) = spec(line);
         let dry = String::from_utf8(denied.text(b"joe", spec, args.as_args())).unwrap();
         let Reply::Error(error) = denied.reply(b"joe", spec, args.as_args()) else { panic!() };
         assert_eq!(error.code, ErrorCode::NoPerm);
         (dry, error.message.into_owned())
     };
-    let (dry, short) = told("CONFIG GET x", Denied::Command);
+    let (dry, short) = told("CONFIG GET x", AclDenial::Command);
     assert_eq!(dry, "User joe has no permissions to run the 'config|get' command");
     assert_eq!(short, dry);
-    let (dry, short) = told("GET k", Denied::Key(1));
+    let (dry, short) = told("GET k", AclDenial::Key(1));
     assert_eq!(dry, "User joe has no permissions to access the 'k' key");
     assert_eq!(short, "No permissions to access a key");
-    let (dry, short) = told("PUBLISH c x", Denied::Channel(1));
+    let (dry, short) = told("PUBLISH c x", AclDenial::Channel(1));
     assert_eq!(dry, "User joe has no permissions to access the 'c' channel");
     assert_eq!(short, "No permissions to access a channel");
 }
@@ -374,15 +382,15 @@ fn vkv_commands_need_an_explicit_acl_rule_or_an_unrestricted_user() {
     let denied = ["VKV.RANGE k", "VKV.CHANGES k", "VKV.PUT k v", "VKV.LEASE LIST", "VKV.COMPACT 1"];
     let every_category = command::CATEGORIES.map(|name| format!("+@{name}"))[..23].join(" ");
     for rules in ["~* +@all", "~* &* +@all -@dangerous", &format!("~* &* {every_category}")] {
-        expect(rules, &[], &denied.map(|line| (line, Denied::Command)));
+        expect(rules, &[], &denied.map(|line| (line, AclDenial::Command)));
         assert!(!user(rules).covers(&user(&format!("{rules} +@versioned"))), "{rules}");
     }
     for rules in ["~* &* +@all", "~* +@all -@dangerous +@versioned", "~* +@versioned"] {
         expect(rules, &denied, &[]);
         assert_eq!(User::decode(&user(rules).encode()), user(rules));
     }
-    expect("~* +@versioned -vkv.put", &["VKV.DEL k"], &[("VKV.PUT k v", Denied::Command)]);
-    expect("~* +vkv.lease|ttl", &["VKV.LEASE TTL 1"], &[("VKV.LEASE LIST", Denied::Command)]);
+    expect("~* +@versioned -vkv.put", &["VKV.DEL k"], &[("VKV.PUT k v", AclDenial::Command)]);
+    expect("~* +vkv.lease|ttl", &["VKV.LEASE TTL 1"], &[("VKV.LEASE LIST", AclDenial::Command)]);
 }
 
 #[test]
@@ -395,18 +403,18 @@ fn a_range_of_versioned_keys_must_lie_within_the_prefixes_of_the_user() {
         "VKV.TXN IF r/1 MOD = 1 THEN PUT a/1 v ELSE RANGE r/ PREFIX",
     ];
     let denied = [
-        ("VKV.RANGE a PREFIX", Denied::Key(1)),
-        ("VKV.CHANGES a/ TO a1", Denied::Key(1)),
-        ("VKV.RANGE a/ TO \0", Denied::Key(1)),
-        ("VKV.RANGE x1y PREFIX", Denied::Key(1)),
-        ("VKV.PUT w/1 v PREVKV", Denied::Key(1)),
-        ("VKV.TXN IF w/1 VALUE = v", Denied::Key(2)),
-        ("VKV.TXN ELSE TXN ELSE DEL r/1 END", Denied::Key(5)),
-        ("VKV.IMPORT ABORT", Denied::Key(1)),
-        ("VKV.COMPACT 5", Denied::Key(1)),
+        ("VKV.RANGE a PREFIX", AclDenial::Key(1)),
+        ("VKV.CHANGES a/ TO a1", AclDenial::Key(1)),
+        ("VKV.RANGE a/ TO \0", AclDenial::Key(1)),
+        ("VKV.RANGE x1y PREFIX", AclDenial::Key(1)),
+        ("VKV.PUT w/1 v PREVKV", AclDenial::Key(1)),
+        ("VKV.TXN IF w/1 VALUE = v", AclDenial::Key(2)),
+        ("VKV.TXN ELSE TXN ELSE DEL r/1 END", AclDenial::Key(5)),
+        ("VKV.IMPORT ABORT", AclDenial::Key(1)),
+        ("VKV.COMPACT 5", AclDenial::Key(1)),
     ];
     expect("+@versioned ~a/* %R~r/* %W~w/* ~x?y*", &allowed, &denied);
-    let denied = [("VKV.RANGE a TO d1", Denied::Key(1)), ("VKV.DEL a TO c", Denied::Key(1))];
+    let denied = [("VKV.RANGE a TO d1", AclDenial::Key(1)), ("VKV.DEL a TO c", AclDenial::Key(1))];
     expect("+@versioned ~a* %R~b* ~d*", &["VKV.RANGE a TO c"], &denied);
 }
 
@@ -415,7 +423,7 @@ fn a_read_only_user_may_renew_and_revoke_only_leases_without_keys() {
     let allowed =
         ["VKV.LEASE GRANT 9", "VKV.LEASE KEEPALIVE 1 WITHIN", "VKV.LEASE REVOKE 1 WITHIN"];
     let denied = ["VKV.LEASE KEEPALIVE 1", "VKV.LEASE REVOKE 1", "VKV.LEASE REVOKE 1 RANGE a b"];
-    expect("+@versioned %R~*", &allowed, &denied.map(|it| (it, Denied::Key(2))));
+    expect("+@versioned %R~*", &allowed, &denied.map(|it| (it, AclDenial::Key(2))));
 }
 
 /// Users whose roles are `f`, which reads and writes from f to h, and `h`, which reads from h on.
@@ -534,7 +542,7 @@ fn lease_revocation_is_confined_to_the_writable_key_patterns_of_the_user() {
     use crate::versioned::{LeaseRevoke, Request as _};
     let rules = "+@versioned ~a/* %R~r/*";
     let denied = ["VKV.LEASE REVOKE 1", "VKV.LEASE REVOKE 1 WITHIN r/*", "VKV.LEASE TTL 1 KEYS"];
-    expect(rules, &["VKV.LEASE TTL 1 KEYS WITHIN r/*"], &denied.map(|it| (it, Denied::Key(2))));
+    expect(rules, &["VKV.LEASE TTL 1 KEYS WITHIN r/*"], &denied.map(|it| (it, AclDenial::Key(2))));
     let mut call = LeaseRevoke { id: 1 }.call();
     user(rules).confine(&mut call);
     assert_eq!(call.args, spec("VKV.LEASE REVOKE 1 WITHIN a/*").1);

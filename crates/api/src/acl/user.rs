@@ -11,7 +11,7 @@ use crate::command::subcommand::Subcommand;
 use crate::command::{self, Family, Flags, subcommand};
 use crate::{Args, CommandId, OwnedArgs, Spec};
 
-use super::denied::Denied;
+use super::denied::AclDenial;
 use super::roles::{ROOT, Role, Roles};
 use super::selector::{Access, RuleError, Selector};
 
@@ -370,7 +370,7 @@ impl User {
     ///
     /// # Errors
     /// Returns the missing permission.
-    pub fn check(&self, spec: &'static Spec, args: Args<'_>) -> Result<(), Denied> {
+    pub fn check(&self, spec: &'static Spec, args: Args<'_>) -> Result<(), AclDenial> {
         let row = args.get(1).and_then(|name| subcommand::find(spec.id, name));
         let is_versioned = spec.family == Family::Versioned;
         let is_for_admins = || {
@@ -378,17 +378,17 @@ impl User {
             flags.has(Flags::ADMIN) && spec.id != CommandId::Sentinel
         };
         if self.is_guest && (is_versioned || is_for_admins()) {
-            return Err(Denied::Command);
+            return Err(AclDenial::Command);
         } else if is_versioned {
             return self.check_versioned(spec, args);
         }
-        let mut worst = Denied::Command;
+        let mut worst = AclDenial::Command;
         let sought = spec.flags.has(Flags::SEEKS).then(|| sought(spec, args)).flatten();
         for selector in self.selectors() {
             let denial = match (selector.denial(spec, row, args), sought) {
-                (None, Some(option)) if !selector.reads_all_keys() => Denied::AllKeys(option),
+                (None, Some(option)) if !selector.reads_all_keys() => AclDenial::AllKeys(option),
                 (None, _) if exposes_any_key(spec, row) && !selector.reads_all_keys() => {
-                    Denied::AllData
+                    AclDenial::AllData
                 }
                 (None, _) => return Ok(()),
                 (Some(denial), _) => denial,

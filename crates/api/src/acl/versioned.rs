@@ -7,7 +7,7 @@ use crate::versioned::parse::{self, KeyRestriction, Lease, PermittedKeys};
 use crate::versioned::{AccessSet, KeyRange, RangeAccess, RangeSet};
 use crate::{Args, CommandId as Id, OwnedArgs, OwnedCall, Spec, glob};
 
-use super::denied::Denied;
+use super::denied::AclDenial;
 use super::selector::{Access, Selector};
 use super::{Role, User};
 
@@ -49,7 +49,7 @@ struct AllowedKeys<'a> {
 }
 
 impl AllowedKeys<'_> {
-    fn denial(&self, id: Id, args: Args<'_>) -> Option<Denied> {
+    fn denial(&self, id: Id, args: Args<'_>) -> Option<AclDenial> {
         let is_allowed = match id {
             // A compaction discards the history of all keys.
             Id::VkvImport | Id::VkvCompact => self.covers(&KeyRange::all(), WRITE),
@@ -60,10 +60,10 @@ impl AllowedKeys<'_> {
                 };
                 let denied = AccessSet::of(id, args).ranges.into_iter().find(|it| !has(it))?;
                 let at = args.iter_from(0).position(|arg| arg == denied.range.key);
-                return Some(Denied::Key(at.unwrap_or(1)));
+                return Some(AclDenial::Key(at.unwrap_or(1)));
             }
         };
-        (!is_allowed).then_some(Denied::Key(args.len().min(3) - 1))
+        (!is_allowed).then_some(AclDenial::Key(args.len().min(3) - 1))
     }
 
     fn allows(&self, lease: Lease) -> bool {
@@ -140,11 +140,11 @@ impl User {
         &self,
         spec: &'static Spec,
         args: Args<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AclDenial> {
         if self.is_root() || self.is_unrestricted() {
             return Ok(());
         }
-        let (spec, mut worst) = (named_in_rules(spec), Denied::Command);
+        let (spec, mut worst) = (named_in_rules(spec), AclDenial::Command);
         for reach in self.reaches(spec, args) {
             let Some(denial) = reach.denial(spec.id, args) else { return Ok(()) };
             worst = worst.max(denial);

@@ -326,11 +326,11 @@ pub struct BackupStatus {
 /// it is compared with the timestamp of the last applied entry. That timestamp does not advance
 /// while no entries are applied, so the member's monotonic clock is also used.
 #[derive(Debug, Default)]
-pub struct BackupAge(Cell<Option<BackupSeenAt>>);
+pub struct BackupAge(Cell<Option<BackupObservation>>);
 
 /// The moment at which a member first saw a backup in the history.
 #[derive(Clone, Copy, Debug)]
-struct BackupSeenAt {
+struct BackupObservation {
     backup_ms: u64,
     age_ms: u64,
     uptime_ms: u64,
@@ -343,7 +343,7 @@ impl BackupAge {
         let Some(last) = &history.last else { return uptime_ms };
         let age_ms = timestamp_ms.saturating_sub(last.at_ms);
         let first = self.0.get().filter(|first| first.backup_ms == last.at_ms);
-        let first = first.unwrap_or(BackupSeenAt { backup_ms: last.at_ms, age_ms, uptime_ms });
+        let first = first.unwrap_or(BackupObservation { backup_ms: last.at_ms, age_ms, uptime_ms });
         self.0.set(Some(first));
         age_ms.max(first.age_ms.saturating_add(uptime_ms.saturating_sub(first.uptime_ms)))
     }

@@ -19,7 +19,7 @@ const STEP_BYTES: usize = UNREAD_BYTES_FREE / 4;
 
 /// A kind of buffer that belongs to no single connection, and has one account for the whole node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Consumer {
+pub enum SharedBufferKind {
     /// Pub/sub messages that subscribers have not read.
     UnreadMessages,
     /// Pub/sub messages that await dispatch to subscribers.
@@ -38,7 +38,7 @@ pub enum Consumer {
     LargeRequests,
 }
 
-impl Consumer {
+impl SharedBufferKind {
     /// All consumers, in the order of their declaration.
     pub(super) const ALL: [Self; 8] = [
         Self::UnreadMessages,
@@ -68,7 +68,7 @@ impl Consumer {
 
 /// What must happen before an account's memory is freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FreedBy {
+pub enum ReleaseCondition {
     /// The node must execute the client's requests, so the client is not stalled.
     Node = 0,
     /// The client must send the rest of a request.
@@ -93,7 +93,7 @@ pub(super) struct AccountUsage {
     pub(super) is_evicted: AtomicBool,
     /// The account belongs to no connection, and cannot be evicted.
     pub(super) is_internal: bool,
-    pub(super) consumer: Option<Consumer>,
+    pub(super) consumer: Option<SharedBufferKind>,
     /// A client was refused or disconnected for lack of memory since the node last checked.
     pub(super) has_refused: AtomicBool,
     owner: Mutex<AccountOwner>,
@@ -106,11 +106,11 @@ pub(super) struct AccountOwner {
 }
 
 impl AccountUsage {
-    pub(super) fn internal(consumer: Option<Consumer>) -> Self {
+    pub(super) fn internal(consumer: Option<SharedBufferKind>) -> Self {
         Self { is_internal: true, consumer, ..Self::default() }
     }
 
-    pub(super) fn awaits(&self, awaited: FreedBy) -> bool {
+    pub(super) fn awaits(&self, awaited: ReleaseCondition) -> bool {
         self.awaited.load(Relaxed) == awaited as u8
     }
 
@@ -143,12 +143,12 @@ impl Pool {
     /// Opens an account for replies that the connections of `user` have not collected yet. The name
     /// is empty if the replies belong to many users.
     pub fn internal_account(&self, user: Bytes) -> Account {
-        let awaited = AtomicU8::new(FreedBy::Reading as u8);
+        let awaited = AtomicU8::new(ReleaseCondition::Reading as u8);
         self.open(AccountUsage { awaited, ..AccountUsage::internal(None) }, user)
     }
 
     /// Returns the node's account for `consumer`.
-    pub fn account_of(&self, consumer: Consumer) -> Account {
+    pub fn account_of(&self, consumer: SharedBufferKind) -> Account {
         let balance = self.0.consumers.get(consumer as usize).expect("each consumer has one");
         Account { pool: self.clone(), balance: Arc::clone(balance) }
     }
@@ -233,7 +233,7 @@ impl Account {
             return Ok(());
         }
         self.note_refusal();
-        let what = self.balance.consumer.map_or("buffers", Consumer::name);
+        let what = self.balance.consumer.map_or("buffers", SharedBufferKind::name);
         let reason = format!(
             "this node's buffer pool has no memory for more {what}; raise max-memory, or use \
              another node"
@@ -241,8 +241,9 @@ impl Account {
         Err(Error::Overloaded { reason: reason.into() })
     }
 
-    /// Records that a client was refused or disconnected at the limit of this [`Consumer`]. Clients
-    /// often swallow such an error, so the node raises an alarm for [`Pool::take_refusals`].
+    /// Records that a client was refused or disconnected at the limit of this [`SharedBufferKind`].
+    /// Clients often swallow such an error, so the node raises an alarm for
+    /// [`Pool::take_refusals`].
     pub fn note_refusal(&self) {
         self.balance.has_refused.store(true, Relaxed);
     }
@@ -254,7 +255,7 @@ impl Account {
 
     /// Records what must happen before the account's memory is freed.
     #[inline]
-    pub fn set_awaited(&self, awaited: FreedBy) {
+    pub fn set_awaited(&self, awaited: ReleaseCondition) {
         self.balance.awaited.store(awaited as u8, Relaxed);
     }
 

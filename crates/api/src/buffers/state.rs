@@ -7,7 +7,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::account::{AccountUsage, Consumer, FreedBy};
+use super::account::{AccountUsage, ReleaseCondition, SharedBufferKind};
 use super::grant_order::GrantScheduler;
 use super::{OutputLimits, QUEUE_DIVISOR};
 use crate::limits::UNREAD_BYTES_FREE;
@@ -51,7 +51,11 @@ impl AccountEntry {
 
     /// Returns after how many reviews without progress the client is stalled.
     fn stall_reviews(&self) -> u32 {
-        if self.balance.awaits(FreedBy::Reading) { READING_STALL_REVIEWS } else { STALL_REVIEWS }
+        if self.balance.awaits(ReleaseCondition::Reading) {
+            READING_STALL_REVIEWS
+        } else {
+            STALL_REVIEWS
+        }
     }
 
     fn has_stalled_for(&self, reviews: u32) -> bool {
@@ -114,7 +118,7 @@ impl State {
     /// `client-output-buffer-limit` permits. Those would otherwise fill the pool for all clients.
     fn bytes_in_pool(&self, balance: &AccountUsage) -> usize {
         let bytes = balance.bytes.load(Relaxed);
-        if balance.consumer != Some(Consumer::UnreadMessages) {
+        if balance.consumer != Some(SharedBufferKind::UnreadMessages) {
             return bytes;
         }
         bytes - bytes.min(self.unread_messages_limit()).saturating_sub(self.limit / QUEUE_DIVISOR)
@@ -336,7 +340,7 @@ impl State {
             let transferred = entry.balance.transferred.load(Relaxed);
             let bytes_min = PROGRESS_BYTES_MIN * (entry.stall_reviews() / STALL_REVIEWS) as usize;
             let has_progress = transferred.wrapping_sub(entry.transferred) >= bytes_min;
-            if has_progress || entry.balance.awaits(FreedBy::Node) || !self.is_supervised {
+            if has_progress || entry.balance.awaits(ReleaseCondition::Node) || !self.is_supervised {
                 entry.transferred = transferred;
                 entry.reviews_without_progress = 0;
             } else {

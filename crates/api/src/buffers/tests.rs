@@ -75,8 +75,8 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
     let mut hung = charge(&pool, "noisy", 0);
     let pausing = charge(&pool, "shop", MIB);
     assert!(grows(&mut hung, 90 * MIB));
-    hung.account().set_awaited(FreedBy::Sending);
-    pausing.account().set_awaited(FreedBy::Sending);
+    hung.account().set_awaited(ReleaseCondition::Sending);
+    pausing.account().set_awaited(ReleaseCondition::Sending);
     review_for(&pool, 5000);
     assert_eq!(pool.evictions(), 0);
 
@@ -95,8 +95,8 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
 fn a_client_that_reads_in_bursts_stays_but_one_that_reads_too_slowly_is_evicted() {
     let pool = pool();
     let [bursty, trickling] = [(); 2].map(|()| charge(&pool, "shop", 60 * MIB));
-    bursty.account().set_awaited(FreedBy::Reading);
-    trickling.account().set_awaited(FreedBy::Reading);
+    bursty.account().set_awaited(ReleaseCondition::Reading);
+    trickling.account().set_awaited(ReleaseCondition::Reading);
     for round in 0..3 {
         review_for(&pool, 9000);
         assert_eq!(trickling.account().is_evicted(), round > 0);
@@ -113,7 +113,7 @@ fn clients_waiting_for_memory_are_evicted_only_after_prolonged_pool_exhaustion()
     assert!(grows(&mut holder, 70 * MIB) && holder.is_overdrawn());
     let mut writers = Vec::from_iter((0..4).map(|_| charge(&pool, "noisy", 30 * MIB)));
     for charge in &mut writers {
-        charge.account().set_awaited(FreedBy::Sending);
+        charge.account().set_awaited(ReleaseCondition::Sending);
         assert!(!grows(charge, 70 * MIB));
     }
     review_for(&pool, 9000);
@@ -157,8 +157,9 @@ impl Client {
             return true;
         }
         if self.charge.bytes() == self.size {
-            let awaited = if self.is_read { FreedBy::Reading } else { FreedBy::Sending };
-            account.set_awaited(if self.hangs { awaited } else { FreedBy::Node });
+            let awaited =
+                if self.is_read { ReleaseCondition::Reading } else { ReleaseCondition::Sending };
+            account.set_awaited(if self.hangs { awaited } else { ReleaseCondition::Node });
             return !self.hangs;
         }
         if !self.is_read {
@@ -219,8 +220,8 @@ fn a_slow_upload_reserves_at_most_twice_what_has_arrived() {
 #[test]
 fn hung_subscribers_and_blocked_commands_do_not_postpone_reads_indefinitely() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
-    let _messages = pool.account_of(Consumer::UnreadMessages).charge(pool.limit() * 3 / 4);
-    let _blocked = pool.account_of(Consumer::BlockedCommands).charge(pool.limit() / 3);
+    let _messages = pool.account_of(SharedBufferKind::UnreadMessages).charge(pool.limit() * 3 / 4);
+    let _blocked = pool.account_of(SharedBufferKind::BlockedCommands).charge(pool.limit() / 3);
     assert!(pool.is_over_limit() && !pool.is_exhausted());
     let _replies = pool.account().charge(pool.limit() + 1);
     assert!(pool.is_exhausted());
@@ -229,21 +230,21 @@ fn hung_subscribers_and_blocked_commands_do_not_postpone_reads_indefinitely() {
 #[test]
 fn subscription_memory_is_refused_above_the_pool_ceiling_and_reported_once() {
     let pool = Pool::default();
-    let account = pool.account_of(Consumer::Subscriptions);
+    let account = pool.account_of(SharedBufferKind::Subscriptions);
     assert!(account.check_lasting(pool.ceiling() + 1).is_err());
-    assert_eq!(pool.take_refusals(), [Consumer::Subscriptions]);
+    assert_eq!(pool.take_refusals(), [SharedBufferKind::Subscriptions]);
     let _held = account.charge(pool.ceiling() - 100);
     assert_eq!(account.check_lasting(100), Ok(()));
     assert_eq!(pool.take_refusals(), []);
     assert!(account.check_lasting(101).is_err());
     // One kind of client does not lock out the others.
-    assert_eq!(pool.account_of(Consumer::BlockedCommands).check_lasting(1 << 20), Ok(()));
+    assert_eq!(pool.account_of(SharedBufferKind::BlockedCommands).check_lasting(1 << 20), Ok(()));
 }
 
 #[test]
 fn a_pool_full_error_names_the_kind_of_consumer_that_was_refused() {
     let pool = pool();
-    for consumer in Consumer::ALL {
+    for consumer in SharedBufferKind::ALL {
         let error = pool.account_of(consumer).check_lasting(pool.ceiling() + 1).unwrap_err();
         assert!(error.to_string().contains(consumer.name()), "{error}");
         assert_eq!(pool.take_refusals(), [consumer]);
@@ -256,7 +257,7 @@ fn a_raised_pubsub_output_limit_exempts_the_extra_unread_messages_from_the_pool(
     pool.set_max_memory(768 << 20);
     for (hard, limit, counted) in [("32mb", 64, 500), ("0", 768, 64), ("400mb", 400, 164)] {
         pool.set_output_limits(pool.output_limits().with(&format!("pubsub {hard} 0 0")).unwrap());
-        let _unread = pool.account_of(Consumer::UnreadMessages).charge(500 * MIB);
+        let _unread = pool.account_of(SharedBufferKind::UnreadMessages).charge(500 * MIB);
         assert_eq!((pool.unread_messages_limit(), pool.used()), (limit * MIB, counted * MIB));
     }
     assert_eq!((pool.queue_limit(), pool.used()), (64 * MIB, 0));

@@ -4,7 +4,7 @@
 
 use std::sync::PoisonError;
 
-use super::{ObservedAccess, Observer, Origin, Tap};
+use super::{ObservedAccess, Observer, Origin, TrafficTap};
 use crate::OwnedCall;
 
 /// A blocked command with a copy of its [`Origin`].
@@ -16,14 +16,14 @@ pub(super) struct BlockedCommand {
     call: OwnedCall,
 }
 
-/// Makes the [`Tap`] forget a blocked command when this value is dropped.
+/// Makes the [`TrafficTap`] forget a blocked command when this value is dropped.
 #[derive(Debug)]
 pub struct BlockedGuard {
-    tap: Tap,
+    tap: TrafficTap,
     id: u64,
 }
 
-impl Tap {
+impl TrafficTap {
     /// Remembers `call` until the result is dropped. A connection has at most one blocked command.
     #[must_use]
     pub fn remember_blocked(&self, origin: Origin<'_>, call: OwnedCall) -> BlockedGuard {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::watch::{Notice, WatchRequest, WatchStream, Watcher};
+use super::watch::{WatchNotification, WatchRequest, WatchStream, Watcher};
 use super::{Refusal, Request};
 use crate::retry::{RequestKind, RetryPolicy};
 use crate::{Answer, Error, Idempotency, OwnedCall};
@@ -44,17 +44,17 @@ pub trait Client: Clone + 'static {
 /// A source of notifications from one watcher.
 pub trait WatchReceiver {
     /// Polls for the watcher's next notification.
-    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;
+    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<WatchNotification>;
 }
 
 impl WatchReceiver for Watcher {
-    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<WatchNotification> {
         self.poll_next(cx)
     }
 }
 
 impl WatchReceiver for Box<dyn WatchStream> {
-    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<WatchNotification> {
         self.poll_next(cx)
     }
 }

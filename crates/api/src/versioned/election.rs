@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::client::RetryingClient;
-use super::watch::{Notice, WatchRequest};
+use super::watch::{WatchNotification, WatchRequest};
 use super::{
     Client, Event, EventKind, Failure, KeyValue, Op, Put, RangeRequest, Refusal, Txn,
     WatchReceiver, lock,
@@ -95,13 +95,17 @@ impl<C: Client> Observer<C> {
         };
         let Some(event) = self.events.front() else {
             match poll_fn(|cx| watcher.poll_notice(cx)).await {
-                Notice::Events { events, .. } => self.events = events.into(),
-                Notice::Created { .. } | Notice::Progress { .. } => {}
+                WatchNotification::Events { events, .. } => self.events = events.into(),
+                WatchNotification::Created { .. } | WatchNotification::Progress { .. } => {}
                 // Dropping the watcher makes the next step read the election's leader again. If the
                 // node has no Raft leader, that read fails, and the client can try another node.
-                Notice::Compacted { .. } | Notice::NoLeader => self.watcher = None,
-                Notice::Cancelled { reason, .. } => return Err(Error::not_applied(reason).into()),
-                Notice::Ended(error) => return Err(error.into()),
+                WatchNotification::Compacted { .. } | WatchNotification::NoLeader => {
+                    self.watcher = None;
+                }
+                WatchNotification::Cancelled { reason, .. } => {
+                    return Err(Error::not_applied(reason).into());
+                }
+                WatchNotification::Ended(error) => return Err(error.into()),
             }
             return Ok(None);
         };

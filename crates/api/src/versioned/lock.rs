@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::client::{RetryTimeout, RetryingClient, first};
-use super::watch::{Notice, WatchRequest};
+use super::watch::{WatchNotification, WatchRequest};
 use super::{
     Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue, Op,
     OpResponse, Put, RangeRequest, Refusal, SortOrder, SortTarget, Txn, TxnResponse, WatchReceiver,
@@ -277,12 +277,16 @@ async fn deletion(client: &impl Client, key: Bytes, revision: i64) -> Result<(),
     let mut watcher = client.watch(WatchRequest { no_put: true, ..request }).await?;
     loop {
         match poll_fn(|cx| watcher.poll_notice(cx)).await {
-            Notice::Created { .. } | Notice::Progress { .. } => {}
+            WatchNotification::Created { .. } | WatchNotification::Progress { .. } => {}
             // The caller reads the queue again. If the node has no Raft leader, that read fails,
             // and the client can try another node.
-            Notice::Events { .. } | Notice::Compacted { .. } | Notice::NoLeader => return Ok(()),
-            Notice::Cancelled { reason, .. } => return Err(Error::not_applied(reason).into()),
-            Notice::Ended(error) => return Err(error.into()),
+            WatchNotification::Events { .. }
+            | WatchNotification::Compacted { .. }
+            | WatchNotification::NoLeader => return Ok(()),
+            WatchNotification::Cancelled { reason, .. } => {
+                return Err(Error::not_applied(reason).into());
+            }
+            WatchNotification::Ended(error) => return Err(error.into()),
         }
     }
 }

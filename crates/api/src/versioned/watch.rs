@@ -27,7 +27,8 @@ pub struct WatchRequest {
     /// The keys to watch.
     pub range: KeyRange,
     /// The first revision to deliver. With `None`, the watcher receives no write that was
-    /// acknowledged before this request, and every write that starts after [`Notice::Created`].
+    /// acknowledged before this request, and every write that starts after
+    /// [`WatchNotification::Created`].
     pub start_revision: Option<i64>,
     /// Whether each event includes the previous key-value pair.
     pub prev_kv: bool,
@@ -35,7 +36,7 @@ pub struct WatchRequest {
     pub no_put: bool,
     /// Leaves out deletions.
     pub no_delete: bool,
-    /// Sends [`Notice::Progress`] every five seconds in which there was no event.
+    /// Sends [`WatchNotification::Progress`] every five seconds in which there was no event.
     pub progress_notify: bool,
 }
 
@@ -61,7 +62,7 @@ impl WatchRequest {
 
 /// A notification from a watch stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum WatchNotification {
     /// Confirms a new watcher, before any other notification for that watcher. Confirmations arrive
     /// in creation order.
     Created {
@@ -148,11 +149,11 @@ pub trait WatchStream {
     ) -> Result<WatchId, WatchRefusal>;
     /// Removes a watcher, which gets no further notices. Returns false if there is no such watcher.
     fn cancel(&mut self, id: WatchId) -> bool;
-    /// Requests a [`Notice::Progress`] for at least this node's current revision. The notification
-    /// is sent once all watchers have caught up to that revision. Concurrent requests share one
-    /// notification.
+    /// Requests a [`WatchNotification::Progress`] for at least this node's current revision. The
+    /// notification is sent once all watchers have caught up to that revision. Concurrent requests
+    /// share one notification.
     fn request_progress(&mut self);
     /// Polls for the next notification. Call this only when the consumer has capacity to accept
     /// one.
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<WatchNotification>;
 }

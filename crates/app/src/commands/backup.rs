@@ -32,7 +32,7 @@ use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use quorate_offline::backup::{
-    self, CheckedBackup, KeyCounts, RestoreError, RestoreSummary, ShardMode, VerifiedBackup,
+    self, ChecksummedBackup, KeyCounts, RestoreError, RestoreSummary, ShardMode, VerifiedBackup,
 };
 use serde_json::{Value, json};
 
@@ -156,7 +156,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
     };
     let Some(checked) = checked else { return Ok(()) };
-    let CheckedBackup { header, shards, file_bytes, raw_bytes } = checked;
+    let ChecksummedBackup { header, shards, file_bytes, raw_bytes } = checked;
     let mut facts = vec![
         ("file", Value::from(target)),
         ("cluster", header.cluster.to_string().into()),
@@ -303,7 +303,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
     let shards = if layers.is_on("unsharded")? { ShardMode::Merge } else { ShardMode::Keep };
-    let node = NewNode { env: &env, config: &config, shards };
+    let node = RestoredNodeSpec { env: &env, config: &config, shards };
     let (restored, source, mut notice) = match state::target(&layers)? {
         Some(target) => replay::restore(&layers, (target, json), node)?,
         None => restore_newest(&layers, (&dir, json), node)?,
@@ -331,7 +331,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
 
 /// The node that a restore creates.
 #[derive(Clone, Copy)]
-struct NewNode<'a> {
+struct RestoredNodeSpec<'a> {
     env: &'a Env,
     config: &'a NodeConfig,
     shards: ShardMode,
@@ -344,7 +344,7 @@ type RestoreOutput = (RestoreSummary, Vec<(&'static str, Value)>, String);
 fn restore_newest(
     layers: &Layers,
     (dir, json): (&str, bool),
-    node: NewNode<'_>,
+    node: RestoredNodeSpec<'_>,
 ) -> Result<RestoreOutput, Failure> {
     let backup = BackupInput::of(layers, "file", ClusterChoice::OfOneCluster)?;
     keys::warn_of_loss(layers, &backup, dir);
@@ -370,7 +370,7 @@ fn restore_newest(
 /// Restores the backup `name`. `end` is the latest point that the old cluster is known to have
 /// reached.
 fn make_node(
-    NewNode { env, config, shards }: NewNode<'_>,
+    RestoredNodeSpec { env, config, shards }: RestoredNodeSpec<'_>,
     (name, (mut input, bytes)): (&str, (Box<dyn Read>, Option<u64>)),
     end: RecoveryPoint,
 ) -> Result<RestoreSummary, Failure> {

@@ -8,7 +8,7 @@ use quorate_api::shards::{ShardId, name_groups};
 use quorate_api::size;
 use quorate_env::real::Executor;
 use quorate_node::shards::directory_of;
-use quorate_offline::inspect::{self, InspectError, Member, Owner};
+use quorate_offline::inspect::{self, DirectoryOwner, InspectError, Member};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -73,7 +73,7 @@ fn named(shards: &[ShardId]) -> String {
     name_groups(shards, usize::MAX)
 }
 
-fn owner_json(owner: &Owner) -> Value {
+fn owner_json(owner: &DirectoryOwner) -> Value {
     let of_shards = match (owner.shards.as_slice(), owner.shard) {
         ([], 0) => None,
         ([], shard) => Some(("shard", shard.into())),
@@ -83,7 +83,7 @@ fn owner_json(owner: &Owner) -> Value {
     output::with(object, of_shards)
 }
 
-fn owner_line(owner: &Owner) -> String {
+fn owner_line(owner: &DirectoryOwner) -> String {
     let line = match owner.node {
         0 => format!("node {}, in no cluster", owner.id),
         node => format!("node {} (number {node}) of cluster {}", owner.id, owner.cluster),

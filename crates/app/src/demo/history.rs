@@ -27,7 +27,7 @@ pub(super) struct Event {
 
 /// An event or a message with its number.
 #[derive(Debug, Serialize)]
-pub(super) struct Sequenced<T> {
+pub(super) struct NumberedItem<T> {
     number: u64,
     #[serde(flatten)]
     item: T,
@@ -37,8 +37,8 @@ pub(super) struct Sequenced<T> {
 pub(super) struct History {
     /// The most recently assigned sequence number.
     pub(super) newest: u64,
-    events: VecDeque<Sequenced<Event>>,
-    messages: VecDeque<Sequenced<Message>>,
+    events: VecDeque<NumberedItem<Event>>,
+    messages: VecDeque<NumberedItem<Message>>,
     /// The learners, according to the leader of `leader_term`.
     learners: Vec<String>,
     /// The highest term in which a node has reported that it leads.
@@ -96,22 +96,22 @@ impl History {
     }
 
     /// The events after the number `seen`.
-    pub(super) fn events(&self, seen: u64) -> Vec<&Sequenced<Event>> {
+    pub(super) fn events(&self, seen: u64) -> Vec<&NumberedItem<Event>> {
         self.events.iter().filter(|event| event.number > seen).collect()
     }
 
     /// The messages after the number `seen`.
-    pub(super) fn messages(&self, seen: u64) -> Vec<&Sequenced<Message>> {
+    pub(super) fn messages(&self, seen: u64) -> Vec<&NumberedItem<Message>> {
         self.messages.iter().filter(|message| message.number > seen).collect()
     }
 }
 
-fn push<T>(queue: &mut VecDeque<Sequenced<T>>, newest: &mut u64, item: T, most: usize) {
+fn push<T>(queue: &mut VecDeque<NumberedItem<T>>, newest: &mut u64, item: T, most: usize) {
     if queue.len() == most {
         queue.pop_front();
     }
     *newest += 1;
-    queue.push_back(Sequenced { number: *newest, item });
+    queue.push_back(NumberedItem { number: *newest, item });
 }
 
 fn about_election(message: &Message) -> Option<(&'static str, String)> {

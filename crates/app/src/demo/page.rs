@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_env::{Env, Listener};
-use quorate_http::{Denial, Page};
+use quorate_http::{Denial, PageServer};
 use serde_json::{Value, json};
 
 use super::child::{LINK_DELAY, SLOWDOWN};
@@ -40,7 +40,7 @@ const FILES: &[(&str, &str)] = files![
 
 /// Serves the page for ever.
 pub(super) async fn serve(env: Env, mut listener: Box<dyn Listener>, drill: SharedDemo) {
-    let page = Rc::new(Page::new(INDEX, FILES));
+    let page = Rc::new(PageServer::new(INDEX, FILES));
     loop {
         let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;

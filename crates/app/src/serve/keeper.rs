@@ -23,10 +23,10 @@ use crate::commands::backup::plan;
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::settings::Settings;
-use crate::settings::cluster_wide::ClusterWide;
+use crate::settings::cluster_wide::ClusterSettingUpdates;
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::live::{self, LiveUpdate};
-use crate::settings::stored::Stored;
+use crate::settings::stored::StoredSettings;
 
 /// Requests that may wait while a file is being written.
 const WAITING_MAX: usize = 64;
@@ -40,11 +40,11 @@ pub(crate) struct SettingSources {
     /// Flags, variables, file and defaults, as they were last read.
     pub(crate) base: Layers,
     /// The values of `quorate config set` that are in force.
-    pub(crate) stored: Stored,
+    pub(crate) stored: StoredSettings,
     /// The values of `quorate config set` as last written to the data directory.
-    pub(crate) on_disk: Stored,
+    pub(crate) on_disk: StoredSettings,
     /// The cluster-wide updates that this node has processed.
-    pub(crate) cluster_wide: ClusterWide,
+    pub(crate) cluster_wide: ClusterSettingUpdates,
     /// Receives a message for each SIGHUP.
     pub(crate) hangups: mpsc::Receiver<()>,
 }
@@ -59,7 +59,7 @@ pub(crate) struct SettingsTask {
     audit: Audit,
     /// The newest cluster-wide updates of all members.
     updates: watch::Receiver<Updates>,
-    cluster_wide_on_disk: ClusterWide,
+    cluster_wide_on_disk: ClusterSettingUpdates,
     /// When to retry writing the files. `None` while they are up to date.
     retry_store_at: Option<Mono>,
     /// When to retry the refused cluster-wide updates.
@@ -108,14 +108,14 @@ fn differs(name: &str, old: &Layers, new: &Layers) -> bool {
 /// The result of reading the settings again.
 struct ReloadResult {
     base: Layers,
-    stored: Stored,
+    stored: StoredSettings,
     effects: Vec<(&'static str, LiveUpdate)>,
 }
 
 /// Reloads and validates the settings. `key_ids` identifies the current backup encryption keys.
 fn read_again(
     flags: Layer,
-    stored: &Stored,
+    stored: &StoredSettings,
     old: &Layers,
     key_ids: &str,
 ) -> Result<ReloadResult, Failure> {
@@ -146,8 +146,8 @@ fn with_flag(
     needs_location: bool,
     flags: Layer,
     base: &Layers,
-    stored: &Stored,
-) -> Result<(Stored, LiveUpdate), Failure> {
+    stored: &StoredSettings,
+) -> Result<(StoredSettings, LiveUpdate), Failure> {
     // Reread the file: an edit that was not yet reloaded still predates this change.
     let present = super::layers(flags, |name| std::env::var_os(name));
     let stored = stored.with(name, value, present.as_ref().unwrap_or(base));

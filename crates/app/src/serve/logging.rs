@@ -27,7 +27,7 @@ impl Format {
 
 /// The log filter and format.
 #[derive(Debug, Default)]
-pub(crate) struct Logging {
+pub(crate) struct LoggingConfig {
     /// For each crate, the level from which its messages are logged.
     pub(crate) filter: EnvFilter,
     /// The format.
@@ -35,9 +35,9 @@ pub(crate) struct Logging {
 }
 
 /// Standard error. A line of the log replaces a progress bar, if there is one.
-struct Terminal;
+struct StderrWriter;
 
-impl std::io::Write for Terminal {
+impl std::io::Write for StderrWriter {
     fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
         let mut stderr = std::io::stderr().lock();
         stderr.write_all(CLEAR.as_bytes())?;
@@ -57,12 +57,12 @@ pub(crate) type SetFilterFn = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error>
 
 /// Starts logging, and makes a panic in any thread terminate the process. Returns a function that
 /// replaces the log filter.
-pub(crate) fn start(logging: Logging) -> SetFilterFn {
+pub(crate) fn start(logging: LoggingConfig) -> SetFilterFn {
     let is_terminal = std::io::stderr().is_terminal();
     // https://no-color.org
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let writer = if is_terminal {
-        BoxMakeWriter::new(|| Terminal)
+        BoxMakeWriter::new(|| StderrWriter)
     } else {
         BoxMakeWriter::new(std::io::stderr)
     };
@@ -110,7 +110,8 @@ mod tests {
     #[test]
     #[ignore = "run by the test below, as a process of its own"]
     fn panics_in_a_thread() {
-        let _refilter = start(Logging { filter: EnvFilter::new("info"), format: Format::Text });
+        let _refilter =
+            start(LoggingConfig { filter: EnvFilter::new("info"), format: Format::Text });
         let thread = std::thread::spawn(|| panic!("the floor is lava"));
         drop(thread.join());
     }

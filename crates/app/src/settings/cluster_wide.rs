@@ -1,7 +1,7 @@
 //! Records in the data directory which cluster-wide setting updates a node has processed.
 //!
-//! The effective values are in `Stored`. This record ensures that the node applies each update
-//! only once, so an old update cannot undo a later change that was made on this node alone.
+//! The effective values are in `StoredSettings`. This record ensures that the node applies each
+//! update only once, so an old update cannot undo a later change that was made on this node alone.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ pub(crate) const BEFORE_JOINING: u64 = 0;
 
 /// The last processed update of each setting, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ClusterWide(BTreeMap<String, Entry>);
+pub(crate) struct ClusterSettingUpdates(BTreeMap<String, Entry>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
@@ -36,7 +36,7 @@ impl Entry {
     }
 }
 
-impl ClusterWide {
+impl ClusterSettingUpdates {
     /// Reads the file in the data directory `dir`.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use quorate_api::settings::{
     SettingOwner, find, find_by_redis_name,
 };
 use quorate_api::size;
-use quorate_backup::Plan;
+use quorate_backup::ScheduleConfig;
 use quorate_env::real::memory;
 use tracing_subscriber::EnvFilter;
 
@@ -32,7 +32,7 @@ pub(crate) enum LiveUpdate {
     Node(&'static Definition, FieldAccessor, u64),
     Connections(usize),
     Log(Box<EnvFilter>),
-    Backups(Option<Plan>),
+    Backups(Option<ScheduleConfig>),
 }
 
 impl LiveUpdate {

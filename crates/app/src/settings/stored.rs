@@ -25,7 +25,7 @@ const FILE: &str = "settings.json";
 
 /// The stored settings by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stored(BTreeMap<String, Entry>);
+pub(crate) struct StoredSettings(BTreeMap<String, Entry>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
@@ -76,7 +76,7 @@ pub(crate) fn write_json(dir: &Path, name: &str, content: &impl Serialize) -> io
     File::open(dir)?.sync_all()
 }
 
-impl Stored {
+impl StoredSettings {
     /// Reads the stored settings from the data directory `dir`.
     ///
     /// # Errors
@@ -186,14 +186,17 @@ mod tests {
 
     #[test]
     fn a_stored_value_overrides_the_startup_value_until_the_startup_value_changes() {
-        let stored =
-            Stored::default().with("max-memory", Some("8mb"), &base(&[("max-memory", "4mb")]));
+        let stored = StoredSettings::default().with(
+            "max-memory",
+            Some("8mb"),
+            &base(&[("max-memory", "4mb")]),
+        );
         let same = base(&[("max-memory", "4096kb"), ("log-level", "debug")]);
         assert_eq!(stored.still_holding(&same), (stored.clone(), vec![]));
         assert_eq!(stored.over(&same).get("max-memory").unwrap().text, "8mb");
         for changed in [base(&[("max-memory", "6mb")]), base(&[])] {
             let (holding, warnings) = stored.still_holding(&changed);
-            assert_eq!((holding, warnings.len()), (Stored::default(), 1));
+            assert_eq!((holding, warnings.len()), (StoredSettings::default(), 1));
         }
     }
 
@@ -201,25 +204,28 @@ mod tests {
     fn adding_backup_to_keeps_a_stored_backup_keep_only_if_it_exceeds_the_startup_value() {
         let with_location = base(&[("backup-to", "/backups"), ("backup-keep", "48")]);
         for (value, expected) in [("500", Some("500")), ("2", None)] {
-            let adopted = Stored::default().with("backup-keep", Some(value), &base(&[]));
+            let adopted = StoredSettings::default().with("backup-keep", Some(value), &base(&[]));
             let (holding, _) = adopted.still_holding(&with_location);
             assert_eq!(holding.get("backup-keep"), expected);
             let edited = base(&[("backup-to", "/backups"), ("backup-keep", "60")]);
-            assert_eq!(holding.still_holding(&edited).0, Stored::default());
+            assert_eq!(holding.still_holding(&edited).0, StoredSettings::default());
         }
     }
 
     #[test]
     fn a_stored_value_that_has_become_impossible_does_not_keep_a_node_from_starting() {
-        let stored = Stored::default().with("max-memory", Some("999tb"), &base(&[]));
+        let stored = StoredSettings::default().with("max-memory", Some("999tb"), &base(&[]));
         let (holding, warnings) = stored.still_holding(&base(&[]));
-        assert!(holding == Stored::default() && warnings[0].contains("has only"), "{warnings:?}");
+        assert!(
+            holding == StoredSettings::default() && warnings[0].contains("has only"),
+            "{warnings:?}"
+        );
     }
 
     #[test]
     fn a_stored_backup_keep_value_survives_removing_and_restoring_backup_to() {
         let with_backups = base(&[("backup-to", "/b")]);
-        let stored = Stored::default().with("backup-keep", Some("500"), &with_backups);
+        let stored = StoredSettings::default().with("backup-keep", Some("500"), &with_backups);
         let (meanwhile, warnings) = stored.still_holding(&base(&[]));
         assert_eq!((meanwhile.get("backup-keep"), warnings), (Some("500"), vec![]));
         assert_eq!(meanwhile.still_holding(&with_backups), (stored, vec![]));
@@ -228,12 +234,12 @@ mod tests {
     #[test]
     fn stored_settings_round_trip_and_a_damaged_file_is_named_in_the_error() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(Stored::read(dir.path()), Ok(Stored::default()));
-        let stored = Stored::default().with("timeout", Some("60"), &base(&[]));
+        assert_eq!(StoredSettings::read(dir.path()), Ok(StoredSettings::default()));
+        let stored = StoredSettings::default().with("timeout", Some("60"), &base(&[]));
         stored.write(dir.path()).unwrap();
-        assert_eq!(Stored::read(dir.path()), Ok(stored));
+        assert_eq!(StoredSettings::read(dir.path()), Ok(stored));
         fs::write(dir.path().join(FILE), "{").unwrap();
-        let why = Stored::read(dir.path()).unwrap_err().to_string();
+        let why = StoredSettings::read(dir.path()).unwrap_err().to_string();
         assert!(why.contains("settings.json can't be read") && why.contains("remove it"), "{why}");
     }
 }

@@ -28,7 +28,7 @@ fn with_content(mut request: Request, body: Vec<u8>) -> Request {
 }
 
 /// A multipart upload. Dropping it before its completion aborts it.
-pub(super) struct Multipart<'a> {
+pub(super) struct MultipartUpload<'a> {
     client: &'a Client,
     key: String,
     id: String,
@@ -43,7 +43,7 @@ pub(super) fn abort(client: &Client, key: &str, id: &str) -> io::Result<()> {
     super::unless_missing(client.send(&request).map(drop))
 }
 
-impl<'a> Multipart<'a> {
+impl<'a> MultipartUpload<'a> {
     pub(super) fn begin(client: &'a Client, key: String) -> io::Result<Self> {
         let mut request = client.creating("begin the upload of", Method::Post, key.clone());
         request.query = vec![("uploads", String::new())];
@@ -104,7 +104,7 @@ impl<'a> Multipart<'a> {
     }
 }
 
-impl Drop for Multipart<'_> {
+impl Drop for MultipartUpload<'_> {
     fn drop(&mut self) {
         if !self.is_complete
             && let Err(error) = abort(self.client, &self.key, &self.id)
@@ -121,7 +121,7 @@ pub(super) struct ObjectUpload<'a> {
     /// The part size. It is fixed at the start, because some servers require parts of equal size.
     part_bytes: usize,
     part: Vec<u8>,
-    multipart: Option<Multipart<'a>>,
+    multipart: Option<MultipartUpload<'a>>,
 }
 
 impl<'a> ObjectUpload<'a> {
@@ -138,7 +138,7 @@ impl Write for ObjectUpload<'_> {
         if self.part.len() == self.part_bytes && !bytes.is_empty() {
             let multipart = match &mut self.multipart {
                 Some(multipart) => multipart,
-                none => none.insert(Multipart::begin(self.client, self.key.clone())?),
+                none => none.insert(MultipartUpload::begin(self.client, self.key.clone())?),
             };
             multipart.write(std::mem::take(&mut self.part))?;
         }

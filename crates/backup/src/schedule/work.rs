@@ -11,7 +11,7 @@ use quorate_api::Backup;
 use quorate_api::backup::{History, RecoveryStart, ShardHistory, Success};
 use quorate_api::shards::ShardId;
 
-use super::{Plan, second_writer};
+use super::{ScheduleConfig, second_writer};
 use crate::destination::check_key;
 use crate::{Destination, File, Name, Retention, archive};
 
@@ -98,7 +98,7 @@ pub(super) fn lacks(destination: &dyn Destination, backup: &Success) -> io::Resu
 }
 
 /// Prepares the destination for writing, unless that would put plain files beside encrypted ones.
-fn open(plan: &Plan, history: &History) -> io::Result<()> {
+fn open(plan: &ScheduleConfig, history: &History) -> io::Result<()> {
     let schedule = plan.schedule();
     schedule.check_key(history).map_err(io::Error::other)?;
     plan.destination.prepare()?;
@@ -109,7 +109,7 @@ fn open(plan: &Plan, history: &History) -> io::Result<()> {
 /// Inspects the destination before the attempt that starts at `at_ms`, and frees space there.
 /// `others` are the Raft IDs of the other members.
 pub(super) fn prepare(
-    plan: &Plan,
+    plan: &ScheduleConfig,
     history: &History,
     others: &[u64],
     at_ms: u64,
@@ -128,7 +128,8 @@ pub(super) fn prepare(
     });
     let lacks_last = history.last.as_ref().filter(is_here).is_some_and(|it| file_of(it).is_none());
     // Ignore the age limit, which would remove all but one backup while attempts keep failing.
-    let plan = Plan { retention: Retention { age: None, ..plan.retention }, ..plan.clone() };
+    let plan =
+        ScheduleConfig { retention: Retention { age: None, ..plan.retention }, ..plan.clone() };
     if let Err(error) = prune(&plan, history, others, at_ms, progress) {
         // Pruning runs again after the backup, and reports its failure then.
         tracing::debug!(%error, "old files were not removed before a backup");
@@ -140,7 +141,7 @@ pub(super) fn prepare(
 /// If the location lacks that backup, counting starts at the newest earlier file that verifies.
 /// Backups that the policy of one of the members `others` keeps are also kept.
 pub(super) fn prune(
-    plan: &Plan,
+    plan: &ScheduleConfig,
     history: &History,
     others: &[u64],
     now_ms: u64,
@@ -163,7 +164,11 @@ pub(super) fn prune(
 }
 
 /// Records the retention policy of the member `node` in its backup location.
-pub(super) fn publish_retention(plan: &Plan, history: &History, node: u64) -> io::Result<()> {
+pub(super) fn publish_retention(
+    plan: &ScheduleConfig,
+    history: &History,
+    node: u64,
+) -> io::Result<()> {
     open(plan, history)?;
     plan.retention.publish(&*plan.destination, &history.cluster, node)
 }
@@ -190,7 +195,7 @@ impl RestorableRange {
 /// is the last entry that the members have stored for each group. The second result is an error if
 /// the archive ends before those entries, or if the removal fails.
 pub(super) fn keep_up_archive(
-    plan: &Plan,
+    plan: &ScheduleConfig,
     cluster: &str,
     RestorableRange { restorable, mut shards }: RestorableRange,
     archived: &[u64],
@@ -300,7 +305,7 @@ mod tests {
     #[test]
     fn a_damaged_pending_backup_is_not_recorded_as_a_success_and_no_backup_is_deleted() {
         let dir = tempfile::tempdir().unwrap();
-        let plan = Plan {
+        let plan = ScheduleConfig {
             destination: Arc::new(Directory::new(dir.path())),
             every: Duration::from_secs(60),
             retention: Retention { count: 1, ..Retention::default() },

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::{MemberPolicy, QuorumCheck};
-use quorate_cluster::documents::binary::Binary;
+use quorate_cluster::documents::binary::JsonBytes;
 use quorate_cluster::documents::changes::{BalanceResponse, Changes};
 use quorate_cluster::documents::keys::{KeyPage, ListedKey, MemoryUsages};
 use quorate_cluster::documents::members::Membership;
@@ -210,7 +210,7 @@ pub fn remove_quota(prefixes: &[Prefix]) -> Operation<EmptyResponse> {
 }
 
 /// Lists at most `limit` keys that have `prefix`, and that sort after the key `after`.
-pub fn keys(prefix: &Prefix, after: Option<&Binary>, limit: usize) -> Operation<KeyPage> {
+pub fn keys(prefix: &Prefix, after: Option<&JsonBytes>, limit: usize) -> Operation<KeyPage> {
     let (db, start) = (prefix.db(), percent_encoded(prefix.bytes()));
     let after = after.map(|key| format!("&after={}", percent_encoded(&key.0))).unwrap_or_default();
     Operation::new(format!("GET /v1/keys?db={db}&prefix={start}&limit={limit}{after}"), Value::Null)

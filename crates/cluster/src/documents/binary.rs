@@ -12,15 +12,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A key, a value or an argument. A request may also give it as an integer.
 #[derive(Clone, Debug)]
-pub struct Binary(pub Bytes);
+pub struct JsonBytes(pub Bytes);
 
-impl AsRef<[u8]> for Binary {
+impl AsRef<[u8]> for JsonBytes {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
 }
 
-impl Serialize for Binary {
+impl Serialize for JsonBytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if let Ok(text) = str::from_utf8(&self.0) {
             return serializer.serialize_str(text);
@@ -34,7 +34,7 @@ impl Serialize for Binary {
     }
 }
 
-impl<'de> Deserialize<'de> for Binary {
+impl<'de> Deserialize<'de> for JsonBytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(BinaryVisitor)
     }
@@ -43,29 +43,29 @@ impl<'de> Deserialize<'de> for Binary {
 struct BinaryVisitor;
 
 impl<'de> Visitor<'de> for BinaryVisitor {
-    type Value = Binary;
+    type Value = JsonBytes;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(r#"a string, an integer or {"base64":"..."}"#)
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<Binary, E> {
-        Ok(Binary(Bytes::copy_from_slice(text.as_bytes())))
+    fn visit_str<E: Error>(self, text: &str) -> Result<JsonBytes, E> {
+        Ok(JsonBytes(Bytes::copy_from_slice(text.as_bytes())))
     }
 
-    fn visit_i64<E: Error>(self, number: i64) -> Result<Binary, E> {
-        Ok(Binary(number.to_string().into()))
+    fn visit_i64<E: Error>(self, number: i64) -> Result<JsonBytes, E> {
+        Ok(JsonBytes(number.to_string().into()))
     }
 
-    fn visit_u64<E: Error>(self, number: u64) -> Result<Binary, E> {
-        Ok(Binary(number.to_string().into()))
+    fn visit_u64<E: Error>(self, number: u64) -> Result<JsonBytes, E> {
+        Ok(JsonBytes(number.to_string().into()))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Binary, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonBytes, A::Error> {
         match map.next_entry::<String, String>()? {
             Some((name, text)) if name == "base64" && map.next_key::<String>()?.is_none() => {
                 let bytes = BASE64_STANDARD.decode(text);
-                bytes.map(|bytes| Binary(bytes.into())).map_err(|error| {
+                bytes.map(|bytes| JsonBytes(bytes.into())).map_err(|error| {
                     A::Error::custom(format_args!("the value is not valid padded base64 ({error})"))
                 })
             }

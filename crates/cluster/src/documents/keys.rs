@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::binary::Binary;
+use super::binary::JsonBytes;
 
 /// One page of key names, in byte order.
 #[derive(Clone, Debug, Deserialize)]
@@ -10,14 +10,14 @@ pub struct KeyPage {
     /// The keys.
     pub keys: Vec<ListedKey>,
     /// The key after which the next page starts, unless this is the last page.
-    pub next: Option<Binary>,
+    pub next: Option<JsonBytes>,
 }
 
 /// An element of a [`KeyPage`].
 #[derive(Clone, Debug, Deserialize)]
 pub struct ListedKey {
     /// The key's name.
-    pub key: Binary,
+    pub key: JsonBytes,
 }
 
 /// The replies to several `MEMORY USAGE` commands.

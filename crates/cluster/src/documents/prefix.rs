@@ -4,19 +4,19 @@ use bytes::Bytes;
 use quorate_api::prefix::Prefix;
 use serde::{Deserialize, Serialize};
 
-use super::binary::Binary;
+use super::binary::JsonBytes;
 
 /// A prefix in a request or a response. A request may omit one of the two fields.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct JsonPrefix {
     database: Option<u8>,
-    prefix: Option<Binary>,
+    prefix: Option<JsonBytes>,
 }
 
 impl From<&Prefix> for JsonPrefix {
     fn from(prefix: &Prefix) -> Self {
-        let bytes = Binary(Bytes::copy_from_slice(prefix.bytes()));
+        let bytes = JsonBytes(Bytes::copy_from_slice(prefix.bytes()));
         Self { database: Some(prefix.db()), prefix: Some(bytes) }
     }
 }

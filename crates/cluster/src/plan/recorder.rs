@@ -19,7 +19,7 @@ const WRITERS_MAX: usize = 16 * 1024;
 
 /// The details of other clients that the watching user may see, as for MONITOR.
 #[derive(Clone, Copy, Debug)]
-pub struct Visibility {
+pub struct ClientVisibility {
     /// True if the user may see the addresses, names and libraries of clients.
     pub clients: bool,
     /// True if the user may see the names of other users.
@@ -47,7 +47,7 @@ pub struct Recorder {
     rules: RoutingRules,
     labels: PrefixTable,
     spread_caches: Namespaces,
-    visibility: Visibility,
+    visibility: ClientVisibility,
     last_writes: BTreeMap<u64, LastWrite>,
     /// The last key that each connection has written in each current namespace.
     written_keys: BTreeMap<(u64, NamespaceId), WrittenKey>,
@@ -131,7 +131,7 @@ impl Observer for Recorder {
 }
 
 impl Recorder {
-    pub(super) fn new(rules: RoutingRules, visibility: Visibility) -> Self {
+    pub(super) fn new(rules: RoutingRules, visibility: ClientVisibility) -> Self {
         Self {
             labels: rules.labels(),
             spread_caches: rules.spread_caches(),

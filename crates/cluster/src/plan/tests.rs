@@ -8,11 +8,11 @@ use quorate_api::traffic::{ObservedAccess, Observer as _, Origin, ScriptRun};
 use quorate_api::{OwnedCall, Transaction, Watch};
 
 use super::proposals::{SplitThresholds, propose};
-use super::recorder::{Recorder, Visibility};
+use super::recorder::{ClientVisibility, Recorder};
 use super::rules::RoutingRules;
 use super::summary::Summary;
 
-const ALL: Visibility = Visibility { clients: true, users: true };
+const ALL: ClientVisibility = ClientVisibility { clients: true, users: true };
 
 /// Parses a command, which may start with a database, as in `3/GET a`.
 fn call(line: &str) -> OwnedCall {
@@ -22,7 +22,7 @@ fn call(line: &str) -> OwnedCall {
 
 /// Sends `lines` in a pipeline. `A; B` is a transaction, and `A -> B` is a script that calls `B` on
 /// another node. The line `reconnect` continues on a new connection.
-fn watch(rules: &RoutingRules, visibility: Visibility, lines: &[&str]) -> Summary {
+fn watch(rules: &RoutingRules, visibility: ClientVisibility, lines: &[&str]) -> Summary {
     let [mut front, mut leader] = [(); 2].map(|()| Recorder::new(rules.clone(), visibility));
     let mut origin =
         Origin { id: 1, addr: "h:1", name: "web", user: b"ann", library: "py", is_pipelined: true };
@@ -81,7 +81,7 @@ fn plan_under_load(cores: usize, rates: &[(&str, usize)]) -> String {
     )
 }
 
-fn check(visibility: Visibility, lines: &[&str]) -> Summary {
+fn check(visibility: ClientVisibility, lines: &[&str]) -> Summary {
     let mut rules = rules(&ShardMap::default());
     rules.separate(&[Prefix::new(0, "a:").unwrap()]).unwrap();
     watch(&rules, visibility, lines)
@@ -220,7 +220,7 @@ fn prefixes_are_shell_quoted_in_suggested_commands() {
 
 #[test]
 fn a_script_that_a_split_would_break_is_reported_with_its_client_if_permitted() {
-    let hidden = Visibility { clients: false, users: false };
+    let hidden = ClientVisibility { clients: false, users: false };
     for (visibility, client) in [(ALL, "h:1 name=web user=ann library=py"), (hidden, "?:0")] {
         let broken = check(visibility, &["MGET a:1 b", "EVAL s 1 a:1 -> GET b"]).broken_requests();
         assert_eq!(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_api::versioned::watch::{Notice, Watcher};
+use quorate_api::versioned::watch::{WatchNotification, Watcher};
 use quorate_api::versioned::{Client as _, first};
 
 use super::{Event, Refusal, Versioned, WatchRequest};
@@ -52,8 +52,8 @@ impl Versioned {
             let created = async {
                 loop {
                     match watcher.next().await {
-                        Notice::NoLeader => {}
-                        Notice::Ended(error) => return Err(error.into()),
+                        WatchNotification::NoLeader => {}
+                        WatchNotification::Ended(error) => return Err(error.into()),
                         _ => return Ok(()),
                     }
                 }
@@ -88,20 +88,20 @@ impl Watch {
                 return Err(end.clone());
             }
             self.end = match self.watcher.next().await {
-                Notice::Events { revision, events, .. } => {
+                WatchNotification::Events { revision, events, .. } => {
                     let events = events.into_iter().map(Arc::unwrap_or_clone).collect();
                     return Ok(Batch { revision, events });
                 }
-                Notice::Progress { revision, .. } if self.progress_notify => {
+                WatchNotification::Progress { revision, .. } if self.progress_notify => {
                     return Ok(Batch { revision, events: Vec::new() });
                 }
-                Notice::NoLeader => return Err(no_leader()),
-                Notice::Created { .. } | Notice::Progress { .. } => None,
-                Notice::Compacted { compact_revision: revision, .. } => {
+                WatchNotification::NoLeader => return Err(no_leader()),
+                WatchNotification::Created { .. } | WatchNotification::Progress { .. } => None,
+                WatchNotification::Compacted { compact_revision: revision, .. } => {
                     Some(Refusal::Compacted { revision }.into())
                 }
-                Notice::Cancelled { reason, .. } => Some(Error::stopped(reason)),
-                Notice::Ended(error) => Some(Error::stopped(error.to_string())),
+                WatchNotification::Cancelled { reason, .. } => Some(Error::stopped(reason)),
+                WatchNotification::Ended(error) => Some(Error::stopped(error.to_string())),
             };
         }
     }

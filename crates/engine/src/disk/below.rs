@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::pin::{NextRecord, PinnedTree, Range};
 use crate::engine::EngineError;
 use crate::way::{Direction, above};
-use crate::work::{FetchedRange, Records};
+use crate::work::{FetchedRange, RecordBuffer};
 
 type Record = (Vec<u8>, Bytes);
 
@@ -17,7 +17,7 @@ pub(super) struct DiskScan<'a> {
     from: Vec<u8>,
     to: Vec<u8>,
     /// The prefetched records, and the range of indexes that have not been returned yet.
-    held: Option<(&'a Records, std::ops::Range<usize>)>,
+    held: Option<(&'a RecordBuffer, std::ops::Range<usize>)>,
     /// The range to read from the tree once it is needed; `None`: no such range is left, or reading
     /// it has begun.
     rest: Option<(Vec<u8>, Vec<u8>)>,
@@ -31,7 +31,7 @@ pub(super) struct DiskScan<'a> {
 /// The records that [`DiskScan::next`] has returned.
 #[derive(Default)]
 struct VisitedRecords {
-    records: Records,
+    records: RecordBuffer,
     /// The key up to which `records` is complete; `None`: not known for any key yet.
     until: Option<Vec<u8>>,
     /// The remaining byte budget, or `None` once the last record has exceeded it.

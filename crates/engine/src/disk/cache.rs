@@ -67,7 +67,7 @@ impl Weighter<Box<[u8]>, Option<Bytes>> for RecordWeigher {
     }
 }
 
-type Records = Cache<
+type InnerCache = Cache<
     Box<[u8]>,
     Option<Bytes>,
     RecordWeigher,
@@ -77,7 +77,7 @@ type Records = Cache<
 
 /// A size-limited cache of records, which also caches the absence of keys.
 pub(super) struct RecordCache {
-    records: Records,
+    records: InnerCache,
     value_bytes_max: usize,
 }
 

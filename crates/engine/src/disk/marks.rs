@@ -38,9 +38,11 @@ const CHANGES_KEPT: usize = 4096;
 
 /// A bucket begins with four words: (1) a bit for each key that was marked again since the clock
 /// hand passed; (2) the clock hand; (3) a bit for each key that is absent; (4) a bit for each slot
-/// that holds an expiry time. Then come the first words of all slots, their second words, and so on.
+/// that holds an expiry time. Then come the first words of all slots, their second words, and so
+/// on.
 ///
-/// A slot holds a key's tag, or the [number](owner_word) of a key's slot and that key's expiry time.
+/// A slot holds a key's tag, or the [number](owner_word) of a key's slot and that key's expiry
+/// time.
 type Bucket = [u16; WORDS];
 /// A key's hash tag. The first word is never 0, because 0 marks a free slot.
 type HashTag = [u16; TAG_WORDS];

@@ -16,14 +16,14 @@ use crate::read_only::ReadOnlyBackend;
 use crate::way::Direction;
 
 pub(super) struct ReadOnlyState {
-    overlays: Overlays,
+    overlays: ResidentOverlays,
     /// Serves reads in place of the engine, including reads from the disk.
     view: DiskView,
     base: Arc<DiskTree>,
 }
 
 /// The records that can be read without disk access.
-struct Overlays {
+struct ResidentOverlays {
     /// The overlays, newest first.
     layers: Vec<Box<dyn Engine>>,
     /// True when there is nothing below the overlays.
@@ -39,14 +39,14 @@ impl ReadOnlyState {
         let is_all = engine.resident.base_is_empty.get();
         let gaps = engine.resident.gaps.borrow().known();
         Some(Self {
-            overlays: Overlays { layers, is_all, gaps },
+            overlays: ResidentOverlays { layers, is_all, gaps },
             view: engine.freeze_all(),
             base: Arc::clone(&engine.base),
         })
     }
 }
 
-impl Overlays {
+impl ResidentOverlays {
     fn visit_either(
         &self,
         way: Direction,
@@ -65,7 +65,7 @@ impl Overlays {
     }
 }
 
-impl Reader for Overlays {
+impl Reader for ResidentOverlays {
     fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         for layer in &self.layers {
             if let Some(found) = layer.get(key)? {

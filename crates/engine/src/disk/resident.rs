@@ -12,7 +12,7 @@ use crate::engine::{DeferReason, EngineError, FoundValue, OldRecord, Reader, Vis
 use crate::gaps::GapCache;
 use crate::memory::MemoryEngine;
 use crate::way::Direction;
-use crate::work::{FetchResult, Prefetch};
+use crate::work::{FetchResult, PrefetchRequest};
 
 /// The in-memory layers, which can be read without disk access.
 pub(super) struct MemoryLayers {
@@ -137,7 +137,7 @@ impl MemoryLayers {
 
     /// True if `need` requires no disk read, because the batch only replaces the key, and the key's
     /// mark says whether the record exists.
-    pub(super) fn is_marked_enough(&self, need: &Prefetch) -> bool {
+    pub(super) fn is_marked_enough(&self, need: &PrefetchRequest) -> bool {
         need.replaced_at_ms.is_some()
             && self.marks.of(&need.key).is_some_and(|mark| match mark {
                 PresenceMark::Plain(expire_ms) => need.skips_plain(expire_ms),

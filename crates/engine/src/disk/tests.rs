@@ -155,8 +155,8 @@ fn keys_over_the_lsm_tree_length_limit_stay_sorted() {
 }
 
 /// Returns prefetch requests for reading `keys`.
-fn needs(keys: &[Vec<u8>]) -> Vec<Prefetch> {
-    keys.iter().cloned().map(Prefetch::from).collect()
+fn needs(keys: &[Vec<u8>]) -> Vec<PrefetchRequest> {
+    keys.iter().cloned().map(PrefetchRequest::from).collect()
 }
 
 /// An engine whose cache is far too small for the data on the disk.

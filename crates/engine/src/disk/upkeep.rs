@@ -14,7 +14,7 @@ use super::waste::LoadLevel;
 use super::wire::TreeMeta;
 use crate::engine::{Engine, EngineError};
 use crate::memory::{MemoryEngine, ReclaimQueue};
-use crate::work::{Work, WorkKind};
+use crate::work::{BackgroundJob, WorkKind};
 
 /// The result of a piece of work.
 pub(super) enum WorkResult {
@@ -51,11 +51,11 @@ pub(super) enum ReopenState {
     #[default]
     No,
     Now,
-    /// The tree is reopened at the next [`crate::Background::checkpoint`].
+    /// The tree is reopened at the next [`crate::BackgroundOps::checkpoint`].
     Later,
 }
 
-/// The state kept between calls of [`crate::Background::tidy`], which come once a second.
+/// The state kept between calls of [`crate::BackgroundOps::tidy`], which come once a second.
 #[derive(Debug, Default)]
 pub(super) struct TickState {
     /// The number of calls since the last flush that was triggered by a full overlay.
@@ -87,7 +87,7 @@ const TOLERATED_PART: u64 = 8;
 pub(super) struct DiskSpace {
     /// The disk was full, and nothing has succeeded since.
     pub(super) full: bool,
-    /// True while writes are suspended until [`crate::Background::checkpoint`] requests a retry.
+    /// True while writes are suspended until [`crate::BackgroundOps::checkpoint`] requests a retry.
     pub(super) waits: bool,
     pub(super) is_short: bool,
 }
@@ -106,12 +106,12 @@ impl DiskEngine {
         self.wanted.flush = false;
     }
 
-    fn flush_work(&mut self) -> Option<Work> {
+    fn flush_work(&mut self) -> Option<BackgroundJob> {
         let changes = changes_in(self.resident.flushing.as_ref()?);
         self.busy.flush = true;
         let (base, done) = (Arc::clone(&self.base), self.outcomes.0.clone());
         let meta = TreeMeta { applied: self.flushing_applied };
-        Some(Work::new(WorkKind::Flush, move || {
+        Some(BackgroundJob::new(WorkKind::Flush, move || {
             let flushed = base.flush(&changes, meta);
             let figures = base.figures();
             drop((changes, base));
@@ -120,7 +120,7 @@ impl DiskEngine {
         }))
     }
 
-    fn compact_work(&mut self) -> Work {
+    fn compact_work(&mut self) -> BackgroundJob {
         self.busy.compact = true;
         self.wanted.compaction = false;
         let (base, done) = (Arc::clone(&self.base), self.outcomes.0.clone());
@@ -133,7 +133,7 @@ impl DiskEngine {
             purges: self.wanted.purge_from.take_if(|index| *index <= self.durable).is_some(),
             recent: self.take_what_may_give_back(),
         };
-        let mut work = Work::new(WorkKind::Compact, move || {
+        let mut work = BackgroundJob::new(WorkKind::Compact, move || {
             // Run only one step. The engine requests the next step unless it was dropped.
             let compacted = base.compact(&step);
             let figures = base.figures();
@@ -171,10 +171,10 @@ impl DiskEngine {
         }
     }
 
-    fn reopen_work(&mut self) -> Work {
+    fn reopen_work(&mut self) -> BackgroundJob {
         (self.busy.flush, self.busy.compact) = (true, true);
         let (base, done) = (Arc::clone(&self.base), self.outcomes.0.clone());
-        Work::new(WorkKind::Flush, move || {
+        BackgroundJob::new(WorkKind::Flush, move || {
             let reopened = base.reopen();
             let figures = base.figures();
             drop(base);
@@ -189,10 +189,10 @@ impl DiskEngine {
         drop(overlay);
     }
 
-    fn leave_work(&mut self) -> Option<Work> {
+    fn leave_work(&mut self) -> Option<BackgroundJob> {
         let at = self.garbage.iter().position(ReclaimQueue::is_alone)?;
         let garbage = self.garbage.swap_remove(at);
-        Some(Work::new(WorkKind::Flush, move || garbage.finish()))
+        Some(BackgroundJob::new(WorkKind::Flush, move || garbage.finish()))
     }
 
     /// Resizes the caches to one of `parts` shares. The record and mark caches have fixed sizes, so
@@ -215,16 +215,16 @@ impl DiskEngine {
     }
 
     /// Returns a job that frees replaced caches or dropped ranges, or that loads ranges.
-    fn range_work(&mut self) -> Option<Work> {
+    fn range_work(&mut self) -> Option<BackgroundJob> {
         if let Some(caches) = self.replaced.pop() {
-            return Some(Work::new(WorkKind::Flush, move || drop(caches)));
+            return Some(BackgroundJob::new(WorkKind::Flush, move || drop(caches)));
         }
         if let Some(dropped) = self.resident.ranges.take_dropped() {
-            return Some(Work::new(WorkKind::Flush, move || drop(dropped)));
+            return Some(BackgroundJob::new(WorkKind::Flush, move || drop(dropped)));
         }
         let load = (!self.in_batch).then(|| self.resident.ranges.begin_load())??;
         let (state, done) = (self.freeze_all(), self.outcomes.0.clone());
-        Some(Work::new(WorkKind::Flush, move || {
+        Some(BackgroundJob::new(WorkKind::Flush, move || {
             let loaded = load.run(&state);
             drop(state);
             drop(done.send((WorkResult::Loaded(loaded), None)));
@@ -267,7 +267,7 @@ impl DiskEngine {
         }
     }
 
-    pub(super) fn next_work(&mut self) -> Option<Work> {
+    pub(super) fn next_work(&mut self) -> Option<BackgroundJob> {
         if self.wanted.reopening == ReopenState::Now && !self.busy.flush && !self.busy.compact {
             self.wanted.reopening = ReopenState::No;
             return Some(self.reopen_work());

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::below::DiskScan;
 use super::pin::PinnedTree;
 use super::{is_gone, merge};
-use crate::engine::{EngineError, FoundValue, Reader, Step, View, Visitor, count_visited};
+use crate::engine::{EngineError, FoundValue, Reader, StepCallback, View, Visitor, count_visited};
 use crate::gaps::{self, EmptyRange, GapView};
 use crate::way::Direction;
 use crate::work::{FetchResult, FetchedRange};
@@ -132,7 +132,7 @@ impl Reader for DiskView {
         self.visit_either(&self.pin, Direction::Back, (from, to), visitor)
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         // Counting needs no values, unless this view saves the scanned ranges for the next batch,
         // which may read their values.
         let pin = if self.ranges.is_some() { self.pin.clone() } else { self.pin.without_values() };

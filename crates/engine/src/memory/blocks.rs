@@ -6,7 +6,7 @@ use super::leaf::Leaf;
 use super::node::Node;
 use super::tree::start;
 use super::visit::{ScanStart, descend};
-use crate::engine::{EngineError, Step, add_value};
+use crate::engine::{EngineError, StepCallback, add_value};
 
 /// Counting this many leaves takes about as long as looking up one record.
 const LEAVES_PER_STEP: usize = 4;
@@ -16,7 +16,7 @@ pub(super) fn count(
     root: &Node,
     from: &[u8],
     to: &[u8],
-    step: Step<'_>,
+    step: StepCallback<'_>,
 ) -> Result<u64, EngineError> {
     let (mut count, mut leaves) = (0, 0_usize);
     each_leaf(root, from, to, |_, inside| {
@@ -31,7 +31,12 @@ pub(super) fn count(
 }
 
 /// Adds up the values of the records with `from <= key < to`, a leaf in each step.
-pub(super) fn sum(root: &Node, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+pub(super) fn sum(
+    root: &Node,
+    from: &[u8],
+    to: &[u8],
+    step: StepCallback<'_>,
+) -> Result<u64, EngineError> {
     let mut sum = 0;
     each_leaf(root, from, to, |leaf, mut inside| {
         step()?;

@@ -38,7 +38,7 @@ pub(super) struct InnerNode {
 
 /// The upper part of a node that was split, which must be inserted into the parent.
 #[derive(Debug)]
-pub(super) struct Split {
+pub(super) struct NodeSplit {
     pub(super) separator: Key,
     pub(super) right: SharedNode,
     /// True if keys are arriving in ascending order, so a split leaves a full node instead of two
@@ -48,7 +48,7 @@ pub(super) struct Split {
 
 impl InnerNode {
     /// A new root above the two halves of the old one.
-    pub(super) fn above(left: SharedNode, split: Split) -> Self {
+    pub(super) fn above(left: SharedNode, split: NodeSplit) -> Self {
         let mut root = Self::new();
         root.separators.push(split.separator);
         root.children.push(left);
@@ -143,7 +143,7 @@ impl InnerNode {
 
     /// Adds the upper part of child `at`, which was split. If there is no space, this node is split
     /// too and its upper part is returned.
-    pub(super) fn insert(&mut self, at: usize, split: Split) -> Option<Split> {
+    pub(super) fn insert(&mut self, at: usize, split: NodeSplit) -> Option<NodeSplit> {
         if self.len() < INNER_MAX {
             self.insert_at(at, split);
             self.heads.insert(&self.separators, at);
@@ -169,10 +169,10 @@ impl InnerNode {
         }
         self.heads.set(&self.separators);
         right.heads.set(&right.separators);
-        Some(Split { separator, right: SharedNode::new(Node::Inner(right)), ascending })
+        Some(NodeSplit { separator, right: SharedNode::new(Node::Inner(right)), ascending })
     }
 
-    fn insert_at(&mut self, at: usize, split: Split) {
+    fn insert_at(&mut self, at: usize, split: NodeSplit) {
         self.separators.insert(at, split.separator);
         self.children.insert(at + 1, split.right);
     }
@@ -198,7 +198,7 @@ impl InnerNode {
         };
         match parted {
             Some(separator) => {
-                self.insert_at(left_at, Split { separator, right, ascending: false });
+                self.insert_at(left_at, NodeSplit { separator, right, ascending: false });
             }
             None => books.emptied(&right),
         }

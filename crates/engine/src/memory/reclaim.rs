@@ -33,10 +33,10 @@ const LARGE_BYTES: usize = 4096;
 /// what the old one has left behind. When the last user is dropped, everything in the queue is
 /// freed at once.
 #[derive(Clone, Debug, Default)]
-pub struct ReclaimQueue(Arc<Shared>);
+pub struct ReclaimQueue(Arc<ReclaimState>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct ReclaimState {
     /// The nodes without an owner, of which the last is being freed. The list is short: one node
     /// per dropped root, and one per level of the tree.
     ownerless: Mutex<Vec<Node>>,

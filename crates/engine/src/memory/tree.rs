@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::defragment;
 use super::fingerprint::hash_of;
-use super::inner::{InnerNode, Split};
+use super::inner::{InnerNode, NodeSplit};
 use super::key::SearchKey;
 use super::leaf::Leaf;
 use super::ledger::TreeCounters;
@@ -420,7 +420,7 @@ fn insert_below(
     probe: &SearchKey<'_>,
     value: NewValue<'_>,
     books: &mut TreeAccounting,
-) -> Option<Split> {
+) -> Option<NodeSplit> {
     match own(node, books) {
         Node::Inner(inner) => {
             let at = path.next_place();
@@ -435,7 +435,7 @@ fn insert_below(
             let separator = leaf.separator(&right);
             books.separator_added(&separator);
             let ascending = right.is_ascending();
-            Some(Split { separator, right: SharedNode::new(Node::Leaf(right)), ascending })
+            Some(NodeSplit { separator, right: SharedNode::new(Node::Leaf(right)), ascending })
         }
     }
 }

@@ -6,24 +6,24 @@ use std::thread::JoinHandle;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::background::Background;
+use crate::background::BackgroundOps;
 use crate::engine::{
     Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View, Visitor,
 };
-use crate::work::{Work, WorkKind};
+use crate::work::{BackgroundJob, WorkKind};
 
 /// A thread for work of one kind.
 struct Worker {
     /// `None` while being dropped.
-    works: Option<mpsc::Sender<Work>>,
+    works: Option<mpsc::Sender<BackgroundJob>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Worker {
     #[expect(clippy::disallowed_methods, reason = "whoever has lanes does not need this")]
     fn start() -> Self {
-        let (works, taken) = mpsc::channel::<Work>();
-        let thread = std::thread::spawn(move || taken.into_iter().for_each(Work::run));
+        let (works, taken) = mpsc::channel::<BackgroundJob>();
+        let thread = std::thread::spawn(move || taken.into_iter().for_each(BackgroundJob::run));
         Self { works: Some(works), thread: Some(thread) }
     }
 }
@@ -66,7 +66,7 @@ impl<E: Engine> ThreadedEngine<E> {
     /// Runs or dispatches all pending background work, and processes the results.
     ///
     /// # Errors
-    /// As [`Background::settle`].
+    /// As [`BackgroundOps::settle`].
     pub fn attend(&mut self) -> Result<(), EngineError> {
         let Some(background) = self.engine.background_mut() else { return Ok(()) };
         background.settle()?;
@@ -90,7 +90,7 @@ impl<E: Engine> ThreadedEngine<E> {
     /// Repeats [`ThreadedEngine::attend`] until everything applied is durable and no work is left.
     ///
     /// # Errors
-    /// As [`Background::settle`].
+    /// As [`BackgroundOps::settle`].
     pub fn rest(&mut self) -> Result<(), EngineError> {
         if let Some(background) = self.engine.background_mut() {
             background.checkpoint();
@@ -208,11 +208,11 @@ impl<E: Engine> Engine for ThreadedEngine<E> {
         self.engine.resident()
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         self.engine.background()
     }
 
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         self.engine.background_mut()
     }
 

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::background::Background;
+use crate::background::BackgroundOps;
 use crate::engine::{
     Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View, Visitor,
 };
@@ -274,11 +274,11 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
         &self.both
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         self.both.first.background()
     }
 
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         self.both.first.background_mut()
     }
 

@@ -8,11 +8,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _};
 use super::*;
 use crate::{Env, real};
 
-type Pair = (Box<dyn Stream>, Box<dyn Stream>);
+type StreamPair = (Box<dyn Stream>, Box<dyn Stream>);
 
 /// Runs `test` with a pool of I/O threads and both ends of a connection. The server's end has been
 /// moved to an I/O thread.
-fn with_connection<F: Future<Output = ()>>(test: impl FnOnce(Env, IoThreads, Pair) -> F) {
+fn with_connection<F: Future<Output = ()>>(test: impl FnOnce(Env, IoThreads, StreamPair) -> F) {
     real::run(async {
         let env = real::env();
         let threads = IoThreads::start(&env.tasks, 2).unwrap();

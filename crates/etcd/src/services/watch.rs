@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_api::versioned::watch::{self, Notice, WatchId, WatchRefusal, WatchStream};
+use quorate_api::versioned::watch::{self, WatchId, WatchNotification, WatchRefusal, WatchStream};
 use quorate_api::versioned::{self, Changes, EventKind, KeyRange, Request as _};
 
 use crate::call::{Call, LARGE_BYTES};
@@ -122,7 +122,7 @@ impl Watchers<'_> {
             }
             let has_asked = self.poll_request(cx)?.is_ready();
             match self.stream.poll_next(cx) {
-                Poll::Ready(Notice::Events { id, revision, events }) => {
+                Poll::Ready(WatchNotification::Events { id, revision, events }) => {
                     return Poll::Ready(Ok((id, revision, events)));
                 }
                 Poll::Ready(notice) => self.tell(notice)?,
@@ -199,22 +199,24 @@ impl Watchers<'_> {
         self.call.send(self.wire, &response)
     }
 
-    fn tell(&mut self, notice: Notice) -> Result<(), Status> {
+    fn tell(&mut self, notice: WatchNotification) -> Result<(), Status> {
         let response = match notice {
-            Notice::Created { id, revision } => {
+            WatchNotification::Created { id, revision } => {
                 self.unannounced = self.unannounced.saturating_sub(1);
                 WatchResponse { created: true, ..self.response(id, revision) }
             }
-            Notice::Progress { id, revision } => self.response(id.unwrap_or(NO_WATCHER), revision),
-            Notice::Compacted { id, compact_revision } => {
+            WatchNotification::Progress { id, revision } => {
+                self.response(id.unwrap_or(NO_WATCHER), revision)
+            }
+            WatchNotification::Compacted { id, compact_revision } => {
                 WatchResponse { compact_revision, ..self.cancelled(id) }
             }
-            Notice::Cancelled { id, reason } => {
+            WatchNotification::Cancelled { id, reason } => {
                 WatchResponse { cancel_reason: reason, ..self.cancelled(id) }
             }
-            Notice::NoLeader if self.call.needs_leader => return Err(Status::NO_LEADER),
-            Notice::NoLeader | Notice::Events { .. } => return Ok(()),
-            Notice::Ended(error) => return Err(resumable(error)),
+            WatchNotification::NoLeader if self.call.needs_leader => return Err(Status::NO_LEADER),
+            WatchNotification::NoLeader | WatchNotification::Events { .. } => return Ok(()),
+            WatchNotification::Ended(error) => return Err(resumable(error)),
         };
         self.call.send(self.wire, &response)
     }

@@ -9,8 +9,8 @@ use quorate_api::{CommandId as Id, command};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::translate::Types;
-use crate::binary::Binary;
+use super::translate::TypeFidelity;
+use crate::binary::JsonBytes;
 use crate::error::Problem;
 
 /// What the body should look like.
@@ -28,19 +28,19 @@ const ELEMENTS_MAX: usize = 128 * 1024;
 pub(super) struct Commands {
     #[serde(default)]
     pub(super) db: u8,
-    pub(super) commands: BoundedList<BoundedList<Binary>>,
+    pub(super) commands: BoundedList<BoundedList<JsonBytes>>,
     #[serde(default)]
     pub(super) transaction: bool,
     #[serde(default)]
-    pub(super) watch: BoundedList<Watch>,
+    pub(super) watch: BoundedList<WatchedKey>,
     #[serde(default)]
-    pub(super) types: Types,
+    pub(super) types: TypeFidelity,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Watch {
-    pub(super) key: Binary,
+pub(super) struct WatchedKey {
+    pub(super) key: JsonBytes,
     /// The expected revision, or 0 if the key must not exist.
     #[serde(deserialize_with = "revision")]
     pub(super) revision: i64,
@@ -69,7 +69,7 @@ impl Commands {
             let [name, rest @ ..] = &words[..] else {
                 return refused("a command must have a name".to_owned());
             };
-            let first = rest.first().map_or(&b""[..], Binary::as_ref);
+            let first = rest.first().map_or(&b""[..], JsonBytes::as_ref);
             if let Some(spec) = command::lookup(&name.0)
                 && let Some(why) = refusal(spec.id, first)
             {
@@ -130,8 +130,8 @@ trait ElementCount {
     }
 }
 
-impl ElementCount for Binary {}
-impl ElementCount for Watch {}
+impl ElementCount for JsonBytes {}
+impl ElementCount for WatchedKey {}
 impl<T> ElementCount for BoundedList<T> {
     fn elements(&self) -> usize {
         self.0.len().max(1)

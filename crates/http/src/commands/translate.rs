@@ -18,7 +18,7 @@ const FORMAT_BYTES: usize = 4;
 /// Selects how many RESP3 types the JSON distinguishes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Types {
+pub(super) enum TypeFidelity {
     /// Sets become arrays, verbatim strings become strings, and big numbers become integers.
     #[default]
     Simple,
@@ -39,10 +39,10 @@ struct OpenContainer {
 /// Reads one reply and writes it.
 pub(super) async fn reply(
     link: &mut RespConnection,
-    types: Types,
+    types: TypeFidelity,
     output: &mut ResponseBuilder<'_>,
 ) -> Result<(), ReadError> {
-    let is_exact = types == Types::Exact;
+    let is_exact = types == TypeFidelity::Exact;
     let mut open = Vec::new();
     loop {
         let (kind, line) = link.line().await?;

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use quorate_api::buffers::FreedBy;
+use quorate_api::buffers::ReleaseCondition;
 use quorate_api::limits;
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -95,11 +95,11 @@ impl ActivityCounters {
     fn set_waiting(&self, flag: &AtomicBool, is_waiting: bool) {
         flag.store(is_waiting, Ordering::Relaxed);
         self.peer.account.set_awaited(if self.unread.load(Ordering::Relaxed) {
-            FreedBy::Reading
+            ReleaseCondition::Reading
         } else if self.wants_body.load(Ordering::Relaxed) {
-            FreedBy::Sending
+            ReleaseCondition::Sending
         } else {
-            FreedBy::Node
+            ReleaseCondition::Node
         });
     }
 

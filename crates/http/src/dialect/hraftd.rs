@@ -84,7 +84,7 @@ async fn delete(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Join {
+struct JoinRequest {
     addr: String,
     id: Option<String>,
 }
@@ -95,14 +95,14 @@ async fn join(
     body: Body,
 ) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Join { addr, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+    let JoinRequest { addr, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     client.change(member::join(id, addr)?).await?;
     Ok(answer::done())
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Leave {
+struct LeaveRequest {
     addr: String,
 }
 
@@ -112,7 +112,7 @@ async fn leave(
     body: Body,
 ) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Leave { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, LEAVE).await?;
+    let LeaveRequest { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, LEAVE).await?;
     if addr.is_empty() {
         return Err(Problem::bad(format!("addr is empty. Send {LEAVE}.")));
     }

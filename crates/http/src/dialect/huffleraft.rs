@@ -71,7 +71,7 @@ async fn delete(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Join {
+struct JoinRequest {
     addr: String,
 }
 
@@ -81,7 +81,7 @@ async fn join(
     body: Body,
 ) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Join { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+    let JoinRequest { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     client.change(member::join(None, addr)?).await?;
     Ok(answer::done())
 }

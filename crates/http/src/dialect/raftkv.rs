@@ -61,7 +61,7 @@ async fn read(ClientExtractor(client): ClientExtractor, uri: Uri) -> Result<Resp
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Join {
+struct JoinRequest {
     address: String,
 }
 
@@ -71,7 +71,7 @@ async fn join(
     body: Body,
 ) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Join { address } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+    let JoinRequest { address } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     client.change(member::join(None, address)?).await?;
     Ok(answer::content("application/json", "{}"))
 }

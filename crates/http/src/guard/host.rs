@@ -12,20 +12,20 @@ use crate::error::{Problem, ProblemKind};
 use crate::options::CertificateProvider;
 
 /// The names that requests may use for this node.
-pub(super) struct Hosts {
+pub(super) struct AllowedHosts {
     names: BTreeSet<String>,
     any: bool,
     /// Returns the certificates. Called for each check, because a renewal may change their names.
     certificates: Option<CertificateProvider>,
 }
 
-impl std::fmt::Debug for Hosts {
+impl std::fmt::Debug for AllowedHosts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Hosts").field("names", &self.names).finish_non_exhaustive()
+        f.debug_struct("AllowedHosts").field("names", &self.names).finish_non_exhaustive()
     }
 }
 
-impl Hosts {
+impl AllowedHosts {
     /// `names` may have ports, which are ignored; `*` allows every name.
     pub(super) fn new(names: &[String], certificates: Option<CertificateProvider>) -> Self {
         let any = names.iter().any(|name| name == "*");
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn addresses_localhost_and_configured_names_pass() {
-        let hosts = Hosts::new(&["Node1:7000".to_owned(), "kv.example".to_owned()], None);
+        let hosts = AllowedHosts::new(&["Node1:7000".to_owned(), "kv.example".to_owned()], None);
         let passes = |text| hosts.check(Authority::parse(text).as_ref()).is_ok();
         for host in ["127.0.0.1:1", "[::1]:1", "localhost", "node1", "NODE1:9", "kv.example"] {
             assert!(passes(host), "{host}");
@@ -74,6 +74,6 @@ mod tests {
             assert!(!passes(host), "{host}");
         }
         let evil = Authority::parse("evil.example");
-        assert!(Hosts::new(&["*".to_owned()], None).check(evil.as_ref()).is_ok());
+        assert!(AllowedHosts::new(&["*".to_owned()], None).check(evil.as_ref()).is_ok());
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_api::acl::ReadableKeys;
 
 use super::{LIMIT_DEFAULT, ListOptions, Page};
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::client::Client;
 use crate::error::Problem;
 
@@ -103,5 +103,5 @@ fn first_names(mut page: Page, limit: usize) -> Page {
     let last = names.pop().unwrap_or_default();
     page.keys.retain(|it| it.key.0 <= last);
     page.prefixes.retain(|it| it.0 <= last);
-    Page { next: Some(Binary(last)), ..page }
+    Page { next: Some(JsonBytes(last)), ..page }
 }

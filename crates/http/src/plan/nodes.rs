@@ -17,7 +17,7 @@ use axum::response::Response;
 use quorate_api::traffic::{OBSERVERS_MAX, ObservedAccess, Observer};
 use quorate_api::{CommandId, Status};
 use quorate_cluster::plan::{
-    EncodedLayouts, LayoutPair, ObservedTraffic, Recorder, Summary, Visibility, WATCH_MAX,
+    ClientVisibility, EncodedLayouts, LayoutPair, ObservedTraffic, Recorder, Summary, WATCH_MAX,
 };
 use quorate_env::Env;
 use serde::{Deserialize, Serialize};
@@ -57,9 +57,9 @@ impl Observer for ActiveRecorder {
 }
 
 /// Checks the permission to watch, and returns what the user may see about other clients.
-pub(super) fn authorize(client: &Client) -> Result<Visibility, Problem> {
+pub(super) fn authorize(client: &Client) -> Result<ClientVisibility, Problem> {
     client.may_watch_traffic()?;
-    Ok(Visibility {
+    Ok(ClientVisibility {
         clients: client
             .is_allowed(|known| rights::check_as(known, CommandId::Client, &[b"LIST"]))?,
         users: client.is_allowed(rights::check_user_names)?,

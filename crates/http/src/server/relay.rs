@@ -69,7 +69,7 @@ type DialRequest = (String, oneshot::Sender<Result<Box<dyn Stream>, String>>);
 
 /// Requests connections to other members, and limits the number of forwarded requests.
 #[derive(Debug)]
-pub(crate) struct Relays {
+pub(crate) struct RelayDialer {
     dials: mpsc::Sender<DialRequest>,
     places: Semaphore,
 }
@@ -80,7 +80,7 @@ impl Server {
     pub fn dials(&self) -> mpsc::Receiver<DialRequest> {
         let (dials, wanted) = mpsc::channel(REQUESTS_MAX);
         let places = Semaphore::new(REQUESTS_MAX);
-        self.client.outlets.relays.get_or_init(|| Relays { dials, places });
+        self.client.outlets.relays.get_or_init(|| RelayDialer { dials, places });
         wanted
     }
 
@@ -163,7 +163,8 @@ pub(crate) async fn pass_on(
             format!("Nothing was changed: forwarding the request to {name} failed: {why}.");
         Problem::new(ProblemKind::NotApplied, detail)
     };
-    let (Some(Relays { dials, places }), Some(env)) = (client.outlets.relays.get(), &client.env)
+    let (Some(RelayDialer { dials, places }), Some(env)) =
+        (client.outlets.relays.get(), &client.env)
     else {
         return Err(unreached("this node does not support forwarding"));
     };

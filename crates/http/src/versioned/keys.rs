@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::shapes::{self, Key, StringInt};
 use super::write;
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::client::{Client, ClientExtractor};
 use crate::condition::{self, Condition, ReadDecision};
 use crate::error::Problem;
@@ -37,7 +37,7 @@ struct Page {
     revision: StringInt,
     count: i64,
     keys: Vec<Key>,
-    next: Option<Binary>,
+    next: Option<JsonBytes>,
 }
 
 pub(super) async fn list(
@@ -73,7 +73,7 @@ pub(super) async fn list(
                 found.revision
             }),
             count: found.count,
-            next: found.kvs.last().filter(|_| found.more).map(|kv| Binary(kv.key.clone())),
+            next: found.kvs.last().filter(|_| found.more).map(|kv| JsonBytes(kv.key.clone())),
             keys: shapes::keys(found.kvs, request.keys_only),
         })
     };

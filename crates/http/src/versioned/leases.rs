@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::shapes::StringInt;
 use super::{write, written};
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::client::ClientExtractor;
 use crate::error::Problem;
 use crate::query::{self, Parameters};
@@ -22,7 +22,7 @@ use crate::{answer, json};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Grant {
+struct GrantRequest {
     ttl: Ttl,
     id: Option<StringInt>,
 }
@@ -51,7 +51,7 @@ impl Ttl {
 #[derive(Serialize)]
 struct Lease {
     id: StringInt,
-    keys: Option<Vec<Binary>>,
+    keys: Option<Vec<JsonBytes>>,
     remaining: i64,
     ttl: i64,
 }
@@ -82,7 +82,8 @@ pub(super) async fn grant(
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let expected = r#"{"ttl":30}, in seconds"#;
-    let Grant { ttl, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
+    let GrantRequest { ttl, id } =
+        json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
     let grant = LeaseGrant { ttl: ttl.seconds()?, id: id.unwrap_or_default().0 };
     let mut response = renewed(&write(&client, &head, &grant).await?);
     *response.status_mut() = StatusCode::CREATED;
@@ -125,7 +126,7 @@ pub(super) async fn describe(
         if lease.ttl < 0 {
             return Err(Refusal::LeaseNotFound.into());
         }
-        let keys = request.keys.then(|| Vec::from_iter(lease.keys.into_iter().map(Binary)));
+        let keys = request.keys.then(|| Vec::from_iter(lease.keys.into_iter().map(JsonBytes)));
         Ok(Lease { id: StringInt(lease.id), keys, remaining: lease.ttl, ttl: lease.granted_ttl })
     };
     answer::json_of(&client, reply, shape).await

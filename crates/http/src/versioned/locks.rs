@@ -21,7 +21,7 @@ use serde_json::json;
 
 use super::shapes::{Key, StringInt};
 use super::{open_ended, write, written};
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::client::{Client, ClientExtractor};
 use crate::error::{Problem, ProblemKind};
 use crate::query::{self, Parameters};
@@ -98,7 +98,7 @@ pub(super) async fn acquire(
         AcquireResult::Held(it) => {
             let (token, revision) = (StringInt(it.token), StringInt(it.revision));
             return Ok(written(
-                &json!({"key": Binary(it.key), "token": token, "revision": revision}),
+                &json!({"key": JsonBytes(it.key), "token": token, "revision": revision}),
             ));
         }
         AcquireResult::TimedOut => {

@@ -6,7 +6,7 @@ use quorate_api::versioned::{KeyRange, KeyValue};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::error::Problem;
 
 /// A revision or the id of a lease. It is written as a string, because JavaScript's numbers are
@@ -50,9 +50,9 @@ impl Visitor<'_> for StringInt {
 /// A versioned key in a response.
 #[derive(Serialize)]
 pub(super) struct Key {
-    key: Binary,
+    key: JsonBytes,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Binary>,
+    value: Option<JsonBytes>,
     create_revision: StringInt,
     mod_revision: StringInt,
     version: i64,
@@ -62,8 +62,8 @@ pub(super) struct Key {
 impl From<KeyValue> for Key {
     fn from(kv: KeyValue) -> Self {
         Self {
-            key: Binary(kv.key),
-            value: Some(Binary(kv.value)),
+            key: JsonBytes(kv.key),
+            value: Some(JsonBytes(kv.value)),
             create_revision: StringInt(kv.create_revision),
             mod_revision: StringInt(kv.mod_revision),
             version: kv.version,
@@ -83,9 +83,9 @@ pub(super) fn keys(kvs: Vec<KeyValue>, keys_only: bool) -> Vec<Key> {
 
 /// The keys that a request names: `key`, `key` with `range_end`, or `prefix`.
 pub(super) fn range(
-    key: Option<Binary>,
-    range_end: Option<Binary>,
-    prefix: Option<Binary>,
+    key: Option<JsonBytes>,
+    range_end: Option<JsonBytes>,
+    prefix: Option<JsonBytes>,
 ) -> Result<KeyRange, Problem> {
     match (key, range_end, prefix) {
         (Some(key), None, None) => Ok(KeyRange::key(key.0)),

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::shapes::{self, Key, StringInt};
 use super::{write, written};
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::body::ChargedBody;
 use crate::charged::OverflowPolicy;
 use crate::client::ClientExtractor;
@@ -37,11 +37,11 @@ struct Transaction {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Condition {
-    key: Option<Binary>,
-    range_end: Option<Binary>,
-    prefix: Option<Binary>,
+    key: Option<JsonBytes>,
+    range_end: Option<JsonBytes>,
+    prefix: Option<JsonBytes>,
     op: Option<String>,
-    value: Option<Binary>,
+    value: Option<JsonBytes>,
     version: Option<StringInt>,
     create_revision: Option<StringInt>,
     mod_revision: Option<StringInt>,
@@ -52,25 +52,25 @@ struct Condition {
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 enum Operation {
     Get {
-        key: Option<Binary>,
-        range_end: Option<Binary>,
-        prefix: Option<Binary>,
+        key: Option<JsonBytes>,
+        range_end: Option<JsonBytes>,
+        prefix: Option<JsonBytes>,
         limit: Option<u32>,
         revision: Option<StringInt>,
         #[serde(default)]
         keys_only: bool,
     },
     Put {
-        key: Binary,
-        value: Binary,
+        key: JsonBytes,
+        value: JsonBytes,
         lease: Option<StringInt>,
         #[serde(default)]
         previous: bool,
     },
     Delete {
-        key: Option<Binary>,
-        range_end: Option<Binary>,
-        prefix: Option<Binary>,
+        key: Option<JsonBytes>,
+        range_end: Option<JsonBytes>,
+        prefix: Option<JsonBytes>,
         #[serde(default)]
         previous: bool,
     },

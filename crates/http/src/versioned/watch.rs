@@ -15,7 +15,7 @@ use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::Frame;
-use quorate_api::versioned::watch::{Notice, WatchRequest, Watcher};
+use quorate_api::versioned::watch::{WatchNotification, WatchRequest, Watcher};
 use quorate_api::versioned::{Changes, Event, EventKind, KeyRange, first};
 use quorate_api::{Consistency, Error, limits};
 use quorate_env::Env;
@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use super::open_ended;
 use super::shapes::{self, Key, StringInt};
 use crate::answer;
-use crate::binary::Binary;
+use crate::binary::JsonBytes;
 use crate::charged::{self, OverflowPolicy};
 use crate::client::{Client, ClientExtractor};
 use crate::error::Problem;
@@ -44,7 +44,7 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
     let given = Parameters::of(&head.uri, &["key", "range_end", "prefix", "from", "previous"])?;
-    let bytes = |name| given.bytes(name).map(|it| Binary(Bytes::copy_from_slice(it)));
+    let bytes = |name| given.bytes(name).map(|it| JsonBytes(Bytes::copy_from_slice(it)));
     let range = match (bytes("key"), bytes("range_end"), bytes("prefix")) {
         (None, None, None) => KeyRange::all(),
         (key, range_end, prefix) => shapes::range(key, range_end, prefix)?,
@@ -90,8 +90,8 @@ pub(super) async fn watch(
     let mut watcher = client.watch(request).await?;
     let (env, open_ended) = open_ended(&client, &head)?;
     let seen = match watcher.next().await {
-        Notice::Created { revision, .. } => start.map_or(revision, |start| start - 1),
-        Notice::Ended(error) => return Err(error.into()),
+        WatchNotification::Created { revision, .. } => start.map_or(revision, |start| start - 1),
+        WatchNotification::Ended(error) => return Err(error.into()),
         _ => return Err(Error::not_applied(NO_LEADER).into()),
     };
     let (sender, chunks) = mpsc::channel(1);
@@ -125,9 +125,9 @@ async fn relay(
         let chunk = match first(async { Some(watcher.next().await) }, silence).await {
             // The node ends a watcher if its permissions change, but not if its password does.
             _ if !client.is_logged_in() => Err(ended("the login is no longer valid")),
-            None | Some(Notice::Created { .. }) => Ok(Bytes::from_static(COMMENT)),
-            Some(Notice::Progress { revision, .. }) => Ok(progress(revision).into()),
-            Some(Notice::Events { events, .. }) => {
+            None | Some(WatchNotification::Created { .. }) => Ok(Bytes::from_static(COMMENT)),
+            Some(WatchNotification::Progress { revision, .. }) => Ok(progress(revision).into()),
+            Some(WatchNotification::Events { events, .. }) => {
                 let weight = events.iter().map(|it| it.weight()).sum();
                 let mut charge = client.account().charge(0);
                 charge.grow(limits::OUTPUT_BYTES_MAX.min(weight)).await;
@@ -136,12 +136,12 @@ async fn relay(
                 };
                 client.work(weight, encode).await.map_err(|_| ended(TOO_LARGE))
             }
-            Some(Notice::Compacted { compact_revision, .. }) => {
+            Some(WatchNotification::Compacted { compact_revision, .. }) => {
                 Err(event("compacted", None, &json!({ "revision": StringInt(compact_revision) })))
             }
-            Some(Notice::Cancelled { reason, .. }) => Err(ended(&reason)),
-            Some(Notice::NoLeader) => Err(ended(NO_LEADER)),
-            Some(Notice::Ended(error)) => Err(ended(&error.to_string())),
+            Some(WatchNotification::Cancelled { reason, .. }) => Err(ended(&reason)),
+            Some(WatchNotification::NoLeader) => Err(ended(NO_LEADER)),
+            Some(WatchNotification::Ended(error)) => Err(ended(&error.to_string())),
         };
         match chunk {
             Ok(chunk) => permit.send(chunk),
@@ -166,7 +166,7 @@ enum Change {
         previous: Option<Key>,
     },
     Delete {
-        key: Binary,
+        key: JsonBytes,
         #[serde(skip_serializing_if = "Option::is_none")]
         previous: Option<Key>,
     },
@@ -177,7 +177,7 @@ impl Change {
         let previous = event.prev_kv.clone().map(Key::from);
         match event.kind {
             EventKind::Put => Self::Put { key: event.kv.clone().into(), previous },
-            EventKind::Delete => Self::Delete { key: Binary(event.kv.key.clone()), previous },
+            EventKind::Delete => Self::Delete { key: JsonBytes(event.kv.key.clone()), previous },
         }
     }
 }

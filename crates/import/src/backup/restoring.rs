@@ -33,13 +33,13 @@ const ABANDONED_AFTER_MS: u64 = OUTAGE_MAX.as_secs() * 1000;
 
 /// Encoded commands.
 #[derive(Default)]
-struct Commands {
+struct EncodedCommands {
     bytes: Vec<u8>,
     count: usize,
     args: usize,
 }
 
-impl Commands {
+impl EncodedCommands {
     fn put(&mut self, words: &[&[u8]]) {
         put_command(&mut self.bytes, words);
         self.count += 1;
@@ -68,7 +68,7 @@ impl Commands {
 }
 
 /// True if `more` fits in a block of `args` arguments and `bytes` bytes, or the block is empty.
-fn fits([args, bytes]: [usize; 2], more: &Commands) -> bool {
+fn fits([args, bytes]: [usize; 2], more: &EncodedCommands) -> bool {
     args == 0 || (args + more.args <= ARGS_TARGET && bytes + more.bytes.len() <= BYTES_TARGET)
 }
 
@@ -110,7 +110,7 @@ fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
     for route in routes.all().rev() {
         let status = target::status(connection, route)?;
         let Some(record) = status.record.filter(|record| record.run == run) else { continue };
-        let mut commands = Commands::default();
+        let mut commands = EncodedCommands::default();
         for &db in &route.databases {
             commands.put(&[b"SELECT", db.to_string().as_bytes()]);
             commands.put(&[b"DEL", &route.temporary_name(run, db)]);
@@ -141,7 +141,7 @@ fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
 /// A small key whose commands are queued for the next block.
 struct QueuedKey {
     name: Vec<u8>,
-    commands: Commands,
+    commands: EncodedCommands,
     /// The index of the command whose reply shows whether the key was written.
     deciding: usize,
 }
@@ -231,7 +231,7 @@ impl RestoreSink {
     fn run(
         &mut self,
         route: &Route,
-        commands: &Commands,
+        commands: &EncodedCommands,
         growing: Option<&KeyMeta>,
     ) -> Outcome<Vec<Value>> {
         let (db, temporary) = (self.db.to_string(), route.temporary_name(self.run, self.db));
@@ -304,7 +304,8 @@ impl RestoreSink {
         self.waiting_size = [0, 0];
         let wanted = self.wanted(&Vec::from_iter(waiting.iter().map(|key| key.name.as_slice())))?;
         let routes = Arc::clone(&self.routes);
-        let mut blocks = Vec::from_iter(routes.all().map(|_| (Commands::default(), Vec::new())));
+        let mut blocks =
+            Vec::from_iter(routes.all().map(|_| (EncodedCommands::default(), Vec::new())));
         for (key, _) in waiting.into_iter().zip(wanted).filter(|(_, is_wanted)| *is_wanted) {
             let block = blocks.get_mut(routes.of_key(self.db, &key.name).at);
             let (block, deciding) = block.expect("each route has a block");
@@ -326,7 +327,7 @@ impl RestoreSink {
     }
 
     /// Adds commands that rename the temporary key to `key`. Returns the index of the rename.
-    fn put_rename(&self, commands: &mut Commands, key: &KeyMeta) -> usize {
+    fn put_rename(&self, commands: &mut EncodedCommands, key: &KeyMeta) -> usize {
         let (rename, deciding) =
             (if self.replaces { "RENAME" } else { "RENAMENX" }, commands.count);
         let temporary = self.temporary(key);
@@ -341,7 +342,7 @@ impl RestoreSink {
         let option = (!self.replaces && !is_renamed).then_some(b"NX".as_slice());
         let name = if is_renamed { &self.temporary(key) } else { &key.name };
         let (mut rebuild, mut commands) =
-            (CommandBuilder::new(name, key.deadline_ms), Commands::default());
+            (CommandBuilder::new(name, key.deadline_ms), EncodedCommands::default());
         pieces
             .iter()
             .try_for_each(|piece| commands.put_piece((key, piece), &mut rebuild, option))?;
@@ -361,12 +362,12 @@ impl RestoreSink {
         }
         let (routes, temporary) = (Arc::clone(&self.routes), self.temporary(key));
         let route = routes.of_key(key.db, &key.name);
-        let (mut block, mut growing) = (Commands::default(), None);
+        let (mut block, mut growing) = (EncodedCommands::default(), None);
         while let Some(piece) = pieces()? {
             let is_first = growing.is_none() && block.count == 0;
             let rebuild = if is_first { CommandBuilder::new } else { CommandBuilder::onto };
             let deadline_ms = Some(self.clock.now_ms() + ABANDONED_AFTER_MS);
-            let mut more = Commands::default();
+            let mut more = EncodedCommands::default();
             more.put_piece((key, &piece), &mut rebuild(&temporary, deadline_ms), None)?;
             if !fits([block.args, block.bytes.len()], &more) {
                 self.run(route, &take(&mut block), growing.replace(key))?;
@@ -375,7 +376,7 @@ impl RestoreSink {
         }
         self.run(route, &block, growing)?;
         // The rename needs its own block, because it must not run if a piece was rejected.
-        let mut last = Commands::default();
+        let mut last = EncodedCommands::default();
         match key.deadline_ms {
             Some(ms) => last.put(&[b"PEXPIREAT", &temporary, ms.to_string().as_bytes()]),
             None => last.put(&[b"PERSIST", &temporary]),

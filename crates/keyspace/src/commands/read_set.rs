@@ -7,7 +7,7 @@ use quorate_api::command::{Family, Flags, spec};
 use quorate_api::delivery::is_return;
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Args, CommandId as Id, Spec};
-use quorate_engine::Prefetch;
+use quorate_engine::PrefetchRequest;
 
 use crate::generic::transfer;
 use crate::layout::database::Databases;
@@ -19,7 +19,7 @@ use crate::versioned;
 
 /// A key or record that a log entry will read.
 #[derive(Clone, Copy, Debug)]
-pub enum Access<'a> {
+pub enum RecordAccess<'a> {
     /// A key of a command.
     Key {
         /// The logical database of the command.
@@ -61,7 +61,7 @@ pub enum Access<'a> {
     },
 }
 
-impl<'a> Access<'a> {
+impl<'a> RecordAccess<'a> {
     /// For a command's key, returns the key, and a number that summarizes how the command uses the
     /// key. Two accesses with equal results need the same records, and either both or neither
     /// [read elements](reads_elements).
@@ -186,20 +186,20 @@ fn databases_of(db: u8, command: Id, args: Args<'_>, at: usize) -> (u8, Option<u
     }
 }
 
-/// Adds the records for `access` to `needs`. For a command's key, [`Access::identity`] must reflect
-/// everything that determines the records.
+/// Adds the records for `access` to `needs`. For a command's key, [`RecordAccess::identity`] must
+/// reflect everything that determines the records.
 pub(crate) fn needs_of(
-    access: &Access<'_>,
+    access: &RecordAccess<'_>,
     now_ms: u64,
     databases: &Databases,
-    needs: &mut Vec<Prefetch>,
+    needs: &mut Vec<PrefetchRequest>,
 ) {
     let mut read = |key: space::KeyBuf, only_replaced: bool| {
         let replaced_at_ms = only_replaced.then_some(databases.expiry_clock(now_ms));
-        needs.push(Prefetch { key: key.as_slice().to_vec(), replaced_at_ms });
+        needs.push(PrefetchRequest { key: key.as_slice().to_vec(), replaced_at_ms });
     };
     match *access {
-        Access::Key { db, command, args, at } => {
+        RecordAccess::Key { db, command, args, at } => {
             let key = args.at(at);
             let only_replaced = only_replaces(command, args);
             let (first, second) = databases_of(db, command, args, at);
@@ -210,7 +210,7 @@ pub(crate) fn needs_of(
                 read(space::meta(databases.row(db).physical, key), only_replaced);
             }
         }
-        Access::Internal { command, args } => {
+        RecordAccess::Internal { command, args } => {
             if let Some(object) = staging::object_of(command, args) {
                 read(system_space::staged_key(object), false);
             } else if matches!(command, Id::ImportStep | Id::ImportEnd) {
@@ -221,19 +221,19 @@ pub(crate) fn needs_of(
                 versioned::needs(command, args, &mut |key| read(key, false));
             }
         }
-        Access::Read { db, key } if db < DATABASES => {
+        RecordAccess::Read { db, key } if db < DATABASES => {
             read(space::meta(databases.row(db).physical, key), false);
         }
-        Access::Watch { db, key } if db < DATABASES => {
+        RecordAccess::Watch { db, key } if db < DATABASES => {
             read(space::meta(databases.row(db).physical, key), false);
             read(tombstones::tombstone_key(db, key), false);
         }
-        Access::Watch { db: quorate_api::Watch::OF_LOCK, key } => {
+        RecordAccess::Watch { db: quorate_api::Watch::OF_LOCK, key } => {
             read(versioned::lock_record(key), false);
         }
-        Access::Once { client, sequence } if client.len() <= IDEMPOTENCY_KEY_BYTES_MAX => {
+        RecordAccess::Once { client, sequence } if client.len() <= IDEMPOTENCY_KEY_BYTES_MAX => {
             read(system_space::once_key(client, sequence), false);
         }
-        Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => {}
+        RecordAccess::Read { .. } | RecordAccess::Watch { .. } | RecordAccess::Once { .. } => {}
     }
 }

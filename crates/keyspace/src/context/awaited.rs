@@ -4,7 +4,7 @@ use crate::context::patience::BlockTimeout;
 
 /// What a blocked command waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BlockedOn {
+pub struct BlockCondition {
     /// The command's timeout.
     pub patience: BlockTimeout,
     /// What must arrive at one of the command's keys.

@@ -17,9 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};
-use quorate_engine::engine::{OwnedRecord, Step, Visitor};
+use quorate_engine::engine::{OwnedRecord, StepCallback, Visitor};
 use quorate_engine::{DeferReason, EngineError, FoundValue, Reader};
-use quorate_search::Interrupt;
+use quorate_search::StopCondition;
 
 use crate::layout::copies::{ELEMENT_BYTES, ReplyArena};
 use crate::layout::list_reply::ListFormat;
@@ -59,7 +59,7 @@ pub struct ReadBudget {
     /// All members must give the same reply, so those parts stay uncounted there.
     counts_all: bool,
     cancelled: Option<Arc<AtomicBool>>,
-    interrupt: Option<Interrupt>,
+    interrupt: Option<StopCondition>,
     list_form: Cell<ListFormat>,
 }
 
@@ -137,7 +137,7 @@ impl ReadBudget {
     /// large document.
     #[must_use]
     pub fn interrupted_by(self, is_due: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self { interrupt: Some(Interrupt::new(is_due)), ..self }
+        Self { interrupt: Some(StopCondition::new(is_due)), ..self }
     }
 
     /// Runs `read`, during which reads outside of log entries return lists in the format `form`.
@@ -256,13 +256,13 @@ impl<'a> BudgetedReader<'a> {
     }
 
     /// Returns the condition that stops a search, if there is one.
-    pub(crate) fn interrupt(&self) -> Option<Interrupt> {
+    pub(crate) fn interrupt(&self) -> Option<StopCondition> {
         self.budget.interrupt.clone()
     }
 
     /// Fails as if the budget were exhausted if a search must stop.
     pub(crate) fn check_interrupt(&self) -> Result<(), EngineError> {
-        if self.budget.interrupt.as_ref().is_some_and(Interrupt::is_due) {
+        if self.budget.interrupt.as_ref().is_some_and(StopCondition::is_due) {
             return Err(DeferReason::OverBudget.into());
         }
         Ok(())
@@ -349,11 +349,11 @@ impl Reader for BudgetedReader<'_> {
         self.visit_with(visitor, |visitor| self.reader.visit_back(from, to, visitor))
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.reader.count(from, to, &mut || self.spend(1).and_then(|()| step()))
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.reader.sum(from, to, &mut || self.spend(1).and_then(|()| step()))
     }
 

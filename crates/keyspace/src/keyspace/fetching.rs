@@ -2,10 +2,10 @@
 
 use quorate_api::key_events::Class;
 use quorate_api::limits::DATABASES;
-use quorate_engine::{EngineError, FetchJob, Prefetch};
+use quorate_engine::{EngineError, FetchJob, PrefetchRequest};
 
 use super::Keyspace;
-use crate::commands::read_set::{self, Access};
+use crate::commands::read_set::{self, RecordAccess};
 use crate::keyspace::frozen::FetchedRecords;
 use crate::layout::record::Record;
 use crate::layout::space;
@@ -31,7 +31,7 @@ impl Keyspace {
     /// Returns the number of element records of a collection that is not entirely in memory. `need`
     /// is the prefetch of the collection's key. Returns 0 for any other key, and if the key's own
     /// record is not in memory.
-    pub fn cold_element_records(&self, need: &Prefetch) -> u64 {
+    pub fn cold_element_records(&self, need: &PrefetchRequest) -> u64 {
         let Some(record) = self.decoded_in_memory(&need.key) else { return 0 };
         let known = record.brief().object().zip(self.engine().background());
         let is_cold =
@@ -53,15 +53,20 @@ impl Keyspace {
     }
 
     /// The disk reads that bring `needs` into memory, as planned by
-    /// [`quorate_engine::Background::fetch`].
-    pub fn fetch(&mut self, needs: &[Prefetch]) -> Option<FetchJob> {
+    /// [`quorate_engine::BackgroundOps::fetch`].
+    pub fn fetch(&mut self, needs: &[PrefetchRequest]) -> Option<FetchJob> {
         self.store.engine_mut().background_mut()?.fetch(needs)
     }
 
     /// Adds the records that `access` needs at the timestamp `now_ms` to `needs`. The record of a
     /// command's key comes last. The record keys are valid only for the current
     /// [`Keyspace::placement`].
-    pub fn add_needs_of(&self, access: &Access<'_>, now_ms: u64, needs: &mut Vec<Prefetch>) {
+    pub fn add_needs_of(
+        &self,
+        access: &RecordAccess<'_>,
+        now_ms: u64,
+        needs: &mut Vec<PrefetchRequest>,
+    ) {
         let before = needs.len();
         read_set::needs_of(access, now_ms, self.store.system.databases.get(), needs);
         // To publish `type_changed`, even a blind write must read the type of the old value.

@@ -22,7 +22,7 @@ fn args(line: &str) -> (&'static Spec, OwnedArgs) {
 fn a_keyspace_can_be_sent_to_another_thread() {
     fn is_send<T: Send>() {}
     is_send::<Keyspace>();
-    is_send::<crate::snapshot::Restore>();
+    is_send::<crate::snapshot::SnapshotRestorer>();
     is_send::<Box<dyn View>>();
 }
 
@@ -301,7 +301,7 @@ fn a_repeated_request_gets_its_reply_from_the_idempotency_table() {
 fn the_idempotency_table_survives_a_snapshot_and_forgets_after_its_window() {
     let mut play = TestKeyspace::default();
     play.entry(|keyspace| keyspace.once_after(b"me", 1, 42, &Reply::Ok).unwrap());
-    let mut restore = crate::snapshot::Restore::new(engine());
+    let mut restore = crate::snapshot::SnapshotRestorer::new(engine());
     restore.feed(&play.snapshot()).unwrap();
     play.keyspace = restore.finish().unwrap();
     assert_eq!(play.keyspace.once_before(b"me", 1, 42).unwrap(), Some(Reply::Ok));

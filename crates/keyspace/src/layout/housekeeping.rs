@@ -4,7 +4,7 @@ use crate::layout::codec::Decoder;
 
 /// The state of housekeeping between entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Housekeeping {
+pub(crate) struct HousekeepingState {
     /// Tombstones up to this revision may be gone. So a transaction aborts if it watched an absent
     /// key at an earlier revision.
     pub(crate) floor: u64,
@@ -16,7 +16,7 @@ pub(crate) struct Housekeeping {
     pub(crate) sweep: Option<(u8, u16)>,
 }
 
-impl Housekeeping {
+impl HousekeepingState {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes =
             [self.floor, self.checkpoint, self.checkpoint_ms].map(u64::to_be_bytes).concat();
@@ -27,7 +27,7 @@ impl Housekeeping {
         bytes
     }
 
-    /// The reverse of [`Housekeeping::encode`].
+    /// The reverse of [`HousekeepingState::encode`].
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let (floor, checkpoint, checkpoint_ms) = (decoder.u64()?, decoder.u64()?, decoder.u64()?);

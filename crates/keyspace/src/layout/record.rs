@@ -2,7 +2,8 @@
 //! all data types, and a type-specific payload.
 //!
 //! ```text
-//! [type u8][flags u8][revision u64][expire ms u64, only if flagged][fields expire ms u64, only if flagged][payload]
+//! [type u8][flags u8][revision u64][expire ms u64, only if flagged][fields expire ms u64, only if
+//! flagged][payload]
 //! ```
 //!
 //! A long string without an expiry may have an expiry field that is filled with zeros. An expiry

@@ -90,7 +90,7 @@ pub(crate) fn databases_key() -> KeyBuf {
     kind(DATABASES)
 }
 
-/// Key of [`crate::system::housekeep::Housekeeping`].
+/// Key of [`crate::system::housekeep::HousekeepingState`].
 pub(crate) fn housekeeping_key() -> KeyBuf {
     kind(HOUSEKEEPING)
 }

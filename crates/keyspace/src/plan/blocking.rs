@@ -8,7 +8,7 @@ use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, command};
 use quorate_engine::EngineError;
 
-use crate::context::awaited::{AwaitedType, BlockedOn};
+use crate::context::awaited::{AwaitedType, BlockCondition};
 use crate::context::budget::ReadBudget;
 use crate::context::number;
 use crate::context::patience::BlockTimeout;
@@ -19,7 +19,7 @@ use crate::types::{sorted_set, stream};
 
 /// Returns what this command waits for after it has replied nil, or `None` if the command does not
 /// block.
-pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
+pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockCondition> {
     if !spec.flags.has(Flags::BLOCKING) {
         return None;
     }
@@ -37,7 +37,7 @@ pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
         _ => None,
     };
     let patience = BlockTimeout::of_seconds(args.at(spec.timeout_position(args)?)).ok()?;
-    Some(BlockedOn { patience, kind, most: most.unwrap_or(1) })
+    Some(BlockCondition { patience, kind, most: most.unwrap_or(1) })
 }
 
 /// The positions of the keys for which a command waits.
@@ -292,7 +292,7 @@ mod tests {
             ("XREAD BLOCK 0 STREAMS a $", BlockTimeout::Forever, entries(""), u64::MAX),
             ("XREADGROUP GROUP g c COUNT 5 BLOCK 1000 STREAMS a >", second, entries("g"), 5),
         ] {
-            assert_eq!(of(line), Some(BlockedOn { patience, kind, most }), "{line}");
+            assert_eq!(of(line), Some(BlockCondition { patience, kind, most }), "{line}");
         }
         for line in ["LPOP a", "BLPOP a x", "XREAD STREAMS a $", "XREAD BLOCK x STREAMS a $"] {
             assert_eq!(of(line), None, "{line}");

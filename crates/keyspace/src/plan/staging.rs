@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    DeferReason, EngineError, FetchJob, FoundValue, Prefetch, RangeRedirect, Reader, View,
+    DeferReason, EngineError, FetchJob, FoundValue, PrefetchRequest, RangeRedirect, Reader, View,
 };
 
 use crate::generic::transfer::{COPY_DESTINATION, CopyOptions};
@@ -102,7 +102,7 @@ impl Keyspace {
         let record = |key| space::meta(physical, key).as_slice().to_vec();
         // `replaced_at_ms` skips records that are marked plain. They have no records of elements,
         // so their sizes do not matter.
-        let need = |key| Prefetch { key: record(key), replaced_at_ms: Some(0) };
+        let need = |key| PrefetchRequest { key: record(key), replaced_at_ms: Some(0) };
         self.fetch(&sources(spec, args).map(need).collect::<Vec<_>>())
     }
 

@@ -5,7 +5,7 @@ use std::cell::{Cell, OnceCell};
 use quorate_api::Kind;
 use quorate_engine::{EngineError, FoundValue, Reader};
 use quorate_json::{self as json, Content, Path};
-use quorate_search::{Document, Error, ErrorKind, Field, Interrupt, Value, Values, WorkBudget};
+use quorate_search::{Document, Error, ErrorKind, Field, StopCondition, Value, Values, WorkBudget};
 
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
@@ -66,7 +66,7 @@ impl<'a> StoredDocument<'a> {
     /// Runs `evaluate` on the document, and returns its result and its work in records.
     pub(super) fn run<T>(
         self,
-        interrupt: Option<Interrupt>,
+        interrupt: Option<StopCondition>,
         evaluate: impl FnOnce(&dyn Document, &mut WorkBudget) -> Result<T, Error>,
     ) -> Result<(Result<T, Error>, u64), EngineError> {
         let mut work = WorkBudget::new(self.records_max).with_interrupt(interrupt);

@@ -35,26 +35,26 @@ pub struct IndexingLimits {
 impl IndexingLimits {
     /// Returns the scan that a step may continue in an index. The initial scan comes first, because
     /// searches cannot use any postings without it.
-    fn scan_of(self, state: &IndexProgress, format: u64) -> Option<Scan> {
+    fn scan_of(self, state: &IndexProgress, format: u64) -> Option<ScanKind> {
         let needs_upgrade = format >= WORDS_FORMAT && state.format_5_from().is_some();
         match state.scan_cursor {
             _ if self.is_full => None,
-            Some(_) => Some(Scan::Initial),
-            None => (needs_upgrade && !self.pauses_upgrades).then_some(Scan::Upgrade),
+            Some(_) => Some(ScanKind::Initial),
+            None => (needs_upgrade && !self.pauses_upgrades).then_some(ScanKind::Upgrade),
         }
     }
 }
 
 /// A pass over all keys under the prefixes of an index.
 #[derive(Clone, Copy)]
-enum Scan {
+enum ScanKind {
     /// Indexes the keys that may not have been indexed yet.
     Initial,
     /// Reindexes the documents that were indexed in cluster format 5.
     Upgrade,
 }
 
-impl Scan {
+impl ScanKind {
     fn cursor(self, state: &mut IndexProgress) -> &mut Option<Bytes> {
         match self {
             Self::Initial => &mut state.scan_cursor,
@@ -118,7 +118,7 @@ struct Indexer<'a> {
 }
 
 impl Indexer<'_> {
-    fn continue_scan(&mut self, scan: Scan) -> Result<(), EngineError> {
+    fn continue_scan(&mut self, scan: ScanKind) -> Result<(), EngineError> {
         let physical = self.store.system.databases.get().row(self.index.schema.db).physical;
         while self.budget > 0
             && let Some(cursor) = scan.cursor(&mut self.index.state).take()

@@ -3,7 +3,7 @@
 use quorate_api::Reply;
 use quorate_api::search::{Request, unknown_index};
 use quorate_engine::EngineError;
-use quorate_search::{Algorithm, ElementType, Field, FieldKind, KeyType, Metric, Sortable};
+use quorate_search::{Algorithm, ElementType, Field, FieldKind, KeyType, Metric, SortableMode};
 
 use super::listing::{DocumentTerms, IndexResult};
 use super::{candidates, find};
@@ -117,8 +117,8 @@ fn attribute(field: &Field) -> Reply {
     }
     let flags = [
         ("CASESENSITIVE", matches!(field.kind, FieldKind::Tag(tag) if tag.case_sensitive)),
-        ("SORTABLE", field.sortable != Sortable::No),
-        ("UNF", field.sortable == Sortable::Unnormalized),
+        ("SORTABLE", field.sortable != SortableMode::No),
+        ("UNF", field.sortable == SortableMode::Unnormalized),
         ("NOSTEM", matches!(field.kind, FieldKind::Text { no_stem: true, .. })),
         ("NOINDEX", field.no_index),
         ("WITHSUFFIXTRIE", field.suffix_trie),

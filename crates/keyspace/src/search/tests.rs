@@ -8,7 +8,7 @@ use quorate_api::{OwnedArgs, Reply};
 
 use super::IndexingLimits;
 use crate::layout::space;
-use crate::snapshot::Restore;
+use crate::snapshot::SnapshotRestorer;
 use crate::testing::{TestKeyspace, TestRng, audit, engine, records, show, words};
 
 const HASHES: &str = "FT.CREATE h PREFIX 2 a: b: SCHEMA g TAG n NUMERIC";
@@ -34,7 +34,7 @@ fn finish_indexing(play: &mut TestKeyspace) {
 }
 
 fn restart(play: &mut TestKeyspace) {
-    let mut restore = Restore::new(engine());
+    let mut restore = SnapshotRestorer::new(engine());
     restore.feed(&play.snapshot()).unwrap();
     let restored = restore.finish().unwrap();
     assert_eq!(restored.store.indexes(), play.keyspace.store.indexes());

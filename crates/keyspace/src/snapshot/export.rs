@@ -98,7 +98,7 @@ pub fn export(
 
 /// Produces the stream of [`export()`] one part at a time, for readers that may be slow. Between
 /// two parts, it keeps only the view.
-pub struct Export {
+pub struct SnapshotExporter {
     view: Box<dyn View>,
     from: Vec<u8>,
     stream: StreamWriter,
@@ -112,13 +112,13 @@ enum Stage {
     Over,
 }
 
-impl std::fmt::Debug for Export {
+impl std::fmt::Debug for SnapshotExporter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Export({} records, {:?})", self.stream.records(), self.stage)
+        write!(f, "SnapshotExporter({} records, {:?})", self.stream.records(), self.stage)
     }
 }
 
-impl Export {
+impl SnapshotExporter {
     /// An export of all records of `view`.
     #[must_use]
     pub fn new(view: Box<dyn View>) -> Self {

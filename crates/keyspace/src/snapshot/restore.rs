@@ -12,7 +12,7 @@ const MAINTAINED: usize = 100_000;
 
 /// A restore in progress. It receives the stream in pieces of any size, and produces a
 /// [`Keyspace`].
-pub struct Restore {
+pub struct SnapshotRestorer {
     stream: StreamReader,
     filling: RestoreTarget,
 }
@@ -23,15 +23,15 @@ struct RestoreTarget {
     batch_bytes: usize,
 }
 
-impl std::fmt::Debug for Restore {
+impl std::fmt::Debug for SnapshotRestorer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Restore").field("stream", &self.stream).finish_non_exhaustive()
+        f.debug_struct("SnapshotRestorer").field("stream", &self.stream).finish_non_exhaustive()
     }
 }
 
-impl Restore {
+impl SnapshotRestorer {
     /// Starts a restore into `engine`, which is emptied. Pass a fresh engine, not the one in use:
-    /// until [`Restore::finish`] it holds an incomplete state.
+    /// until [`SnapshotRestorer::finish`] it holds an incomplete state.
     pub fn new(mut engine: Box<dyn Engine>) -> Self {
         engine.reset();
         Self { stream: StreamReader::default(), filling: RestoreTarget { engine, batch_bytes: 0 } }

@@ -19,7 +19,7 @@ fn some_state() -> TestKeyspace {
 }
 
 fn restore(stream: &[u8], piece_bytes: usize) -> Result<crate::Keyspace, RestoreError> {
-    let mut restore = Restore::new(engine());
+    let mut restore = SnapshotRestorer::new(engine());
     for piece in stream.chunks(piece_bytes) {
         restore.feed(piece)?;
     }
@@ -97,7 +97,7 @@ fn a_snapshot_is_restored_from_chunks_of_any_size() {
 fn an_export_piece_by_piece_is_the_same_stream() {
     let play = some_state();
     for enough in [0, 1, 100, 1500, usize::MAX / 2] {
-        let mut export = Export::new(play.keyspace.view());
+        let mut export = SnapshotExporter::new(play.keyspace.view());
         let mut stream = Vec::new();
         while export.next(enough, &mut stream).expect("exported") {}
         assert!(stream == play.snapshot(), "{enough} bytes at a time");
@@ -192,7 +192,7 @@ fn a_restore_replaces_what_the_engine_held() {
     let mut dirty = engine();
     dirty.put(b"\x02\0\0\0\0old", bytes::Bytes::new()).unwrap();
     dirty.write(99).unwrap();
-    let mut restore = Restore::new(dirty);
+    let mut restore = SnapshotRestorer::new(dirty);
     restore.feed(&stream).unwrap();
     let again = TestKeyspace { keyspace: restore.finish().unwrap(), ..TestKeyspace::default() };
     assert!(again.snapshot() == stream);
@@ -267,7 +267,7 @@ fn restoring_to_the_disk_engine_uses_much_less_memory_than_the_snapshot_size() {
     let dir = tempfile::tempdir().unwrap();
     let options = quorate_engine::DiskOptions { cache_bytes: 1 << 20, flush_bytes: 1 << 20 };
     let engine = quorate_engine::DiskFactory::new(options).fresh(dir.path()).unwrap();
-    let mut restore = Restore::new(engine);
+    let mut restore = SnapshotRestorer::new(engine);
     for piece in stream.chunks(1 << 20) {
         restore.feed(piece).unwrap();
     }

@@ -13,7 +13,7 @@ use super::users;
 use crate::layout::clock_offset::ClockOffset;
 use crate::layout::codec::Decoder;
 use crate::layout::database::Databases;
-use crate::layout::housekeeping::Housekeeping;
+use crate::layout::housekeeping::HousekeepingState;
 use crate::layout::revision::revision_after;
 use crate::layout::search_index::Indexes;
 use crate::layout::space::{KeyBuf, damaged};
@@ -37,7 +37,7 @@ pub(crate) struct SystemRecords {
     /// The logical databases.
     pub(crate) databases: CachedRecord<Databases>,
     /// The progress of housekeeping.
-    pub(crate) housekeeping: CachedRecord<Housekeeping>,
+    pub(crate) housekeeping: CachedRecord<HousekeepingState>,
     /// The counters of the idempotency table.
     pub(crate) once: CachedRecord<DedupTable>,
     /// All users, decoded from their records.
@@ -81,7 +81,7 @@ impl SystemRecords {
                 engine,
                 &system_space::housekeeping_key(),
                 fresh,
-                Housekeeping::decode,
+                HousekeepingState::decode,
             )?,
             once: cached(engine, &system_space::once_table_key(), fresh, DedupTable::decode)?,
             users: users::load(engine)?,

@@ -70,7 +70,7 @@ mod tests {
         assert!(replaces(&mut play, "0 0 first"));
         assert_eq!(play.run("DBSIZE"), Reply::Int(0));
         play.say("FLUSHALL");
-        let mut restore = crate::snapshot::Restore::new(crate::testing::engine());
+        let mut restore = crate::snapshot::SnapshotRestorer::new(crate::testing::engine());
         restore.feed(&play.snapshot()).unwrap();
         play.keyspace = restore.finish().unwrap();
         assert_eq!(play.keyspace.backups(), (1, &b"first"[..]));

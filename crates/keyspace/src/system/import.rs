@@ -130,7 +130,7 @@ mod tests {
         let mut play = holding();
         play.say("SET k v");
         play.say("FLUSHALL");
-        let mut restore = crate::snapshot::Restore::new(crate::testing::engine());
+        let mut restore = crate::snapshot::SnapshotRestorer::new(crate::testing::engine());
         restore.feed(&play.snapshot()).unwrap();
         play.keyspace = restore.finish().unwrap();
         let status = Reply::Array(vec![Reply::Int(7), Reply::bulk(b"start"), Reply::Int(1)]);

@@ -27,7 +27,7 @@ use crate::store::KeyLocation;
 use crate::store::event::KeyspaceEvent;
 use crate::types::string::range::put_parts;
 use registers::Registers;
-use sketch::{Sketch, Update};
+use sketch::{Sketch, SketchUpdate};
 
 /// Merging the registers of one sketch takes about as long as reading this many records.
 const MERGE_RECORDS: u64 = 24;
@@ -73,10 +73,10 @@ fn pfadd(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let seen = args.iter_from(2).map(hash::register).collect();
     let before = before.unwrap_or(Sketch::EMPTY);
     match before.with(seen)? {
-        Update::None if old.is_some() => return Ok(Reply::Int(0)),
-        Update::None => put(on, &place, None, &Sketch::EMPTY.to_bytes())?,
-        Update::Whole(new) => put(on, &place, old.as_ref(), &new)?,
-        Update::Dense(change) => {
+        SketchUpdate::None if old.is_some() => return Ok(Reply::Int(0)),
+        SketchUpdate::None => put(on, &place, None, &Sketch::EMPTY.to_bytes())?,
+        SketchUpdate::Whole(new) => put(on, &place, old.as_ref(), &new)?,
+        SketchUpdate::Dense(change) => {
             // Replace the header too, because a sketch from Redis may have cached its count there.
             let head = before.head();
             let mut patches = vec![Patch { offset: 0, bytes: &head }];

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use quorate_api::{OwnedArgs, Spec, command};
 use quorate_engine::testing::ThreadedEngine;
-use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, Prefetch};
-use quorate_keyspace::{Access, EntryContext, Keyspace, leaves_keys_known};
+use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, PrefetchRequest};
+use quorate_keyspace::{EntryContext, Keyspace, RecordAccess, leaves_keys_known};
 
 /// A cache that holds hardly any records, but can remember for a few hundred keys that their
 /// records can be replaced without being read (`Engine::mark_plain`).
@@ -196,12 +196,12 @@ fn parsed(words: &[&str]) -> (&'static Spec, OwnedArgs) {
 
 /// Returns the records that the command `words` will read, in the form in which a node prefetches
 /// them.
-fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Prefetch> {
+fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<PrefetchRequest> {
     let (spec, args) = parsed(words);
     let args = args.as_args();
     let mut needs = Vec::new();
     for at in spec.key_positions(args) {
-        let want = Access::Key { db: 0, command: spec.id, args, at };
+        let want = RecordAccess::Key { db: 0, command: spec.id, args, at };
         keyspace.add_needs_of(&want, 1001 + keyspace.applied(), &mut needs);
     }
     needs
@@ -279,7 +279,7 @@ fn a_write_that_reads_its_record_has_it_prefetched() {
         let needs = needs(&keyspace, words);
         assert!(!needs.iter().any(|need| need.replaced_at_ms.is_some()), "{words:?}");
         let before = keyspace.engine().stats().waited_reads;
-        let is_cold = |need: &Prefetch| keyspace.engine().resident().get(&need.key).is_err();
+        let is_cold = |need: &PrefetchRequest| keyspace.engine().resident().get(&need.key).is_err();
         assert!(needs.iter().any(is_cold), "{words:?} has its record in no cache");
         while let Some(fetch) = keyspace.fetch(&needs) {
             keyspace.admit(fetch.run().into());
@@ -327,7 +327,7 @@ fn a_key_that_is_only_read_can_be_prefetched() {
     let mut keyspace = cold(dir.path());
     assert!(!keyspace.knows(0, b"k50"));
     let mut needs = Vec::new();
-    keyspace.add_needs_of(&Access::Read { db: 0, key: b"k50" }, 0, &mut needs);
+    keyspace.add_needs_of(&RecordAccess::Read { db: 0, key: b"k50" }, 0, &mut needs);
     let fetch = keyspace.fetch(&needs).unwrap();
     keyspace.admit(fetch.run().into());
     assert!(keyspace.knows(0, b"k50"));

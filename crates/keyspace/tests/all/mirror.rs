@@ -29,7 +29,7 @@ use quorate_engine::{
     DiskFactory, DiskOptions, Engine, EngineError, EngineFactory, MemoryEngine, Reader as _,
 };
 use quorate_keyspace::{
-    Access, CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget, ReadOutcome, WatchRef,
+    CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget, ReadOutcome, RecordAccess, WatchRef,
 };
 
 use self::arguments::call;
@@ -234,7 +234,11 @@ fn read_ahead(keyspace: &mut Keyspace, rng: &mut TestRng) {
         let args = call(spec, now_ms, rng);
         let args = args.as_args();
         for at in spec.key_positions(args) {
-            keyspace.add_needs_of(&Access::Key { db, command: spec.id, args, at }, 0, &mut needs);
+            keyspace.add_needs_of(
+                &RecordAccess::Key { db, command: spec.id, args, at },
+                0,
+                &mut needs,
+            );
         }
     }
     let Some(fetch) = keyspace.fetch(&needs) else { return };

@@ -6,6 +6,7 @@
 //! subscriber counts per topic, so that `PUBLISH` and `PUBSUB` can report cluster-wide numbers. A
 //! member first receives the complete list (a *full sync*), and then only the changes.
 
+mod batch;
 pub(crate) mod channels;
 mod delivery;
 mod directory;
@@ -18,7 +19,6 @@ mod mailbox;
 mod reports;
 pub(crate) mod root_hub;
 mod route;
-mod run;
 mod sources;
 mod table;
 #[cfg(test)]
@@ -38,7 +38,7 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic};
 
-use self::feed::Feed;
+use self::feed::OutgoingFeed;
 use self::hub::SubscriptionUpdates;
 use self::root_hub::RootHub;
 use self::route::{ControlMessage, try_send};
@@ -110,7 +110,7 @@ impl Hub {
     /// Handles a pub/sub frame that has arrived on the link from `hop`.
     pub(crate) fn receive(&self, replica: &Replica, hop: NodeId, frame: Frame) {
         match frame {
-            Frame::FeedRun { from, to, .. } | Frame::FeedControl { from, to, .. }
+            Frame::FeedBatch { from, to, .. } | Frame::FeedControl { from, to, .. }
                 if to != replica.node() =>
             {
                 // Relay the frame only if it came directly from its sender, so that it is relayed
@@ -118,10 +118,11 @@ impl Hub {
                 // resending.
                 let _is_sent = from == hop && try_send(replica, to, &frame);
             }
-            Frame::FeedRun { from, feed, first, run, .. } => {
+            Frame::FeedBatch { from, feed, first, batch, .. } => {
                 let state = &mut *self.0.borrow_mut();
                 if let Some(duplicates) = state.sources.admit(replica, from, feed, first) {
-                    let (count, is_full) = state.push_all_remote(run::unpack(run).skip(duplicates));
+                    let (count, is_full) =
+                        state.push_all_remote(batch::unpack(batch).skip(duplicates));
                     state.sources.advance(replica, from, count, is_full);
                 }
             }
@@ -238,7 +239,7 @@ fn detached(mut message: Message) -> Message {
 }
 
 /// Returns a function that forwards a published message to the other members.
-fn forwarder(replica: &Replica) -> impl Fn(&Message, &mut Feed) {
+fn forwarder(replica: &Replica) -> impl Fn(&Message, &mut OutgoingFeed) {
     move |message, feed| {
         if !feed.has_old_members {
             return feed.publish(replica, message);

@@ -64,7 +64,7 @@ impl WorkCounter {
 
 /// The invalidation work done in the current event loop iteration.
 #[derive(Clone, Copy, Default)]
-struct IterationWork {
+struct InvalidationWork {
     steps: WorkCounter,
     /// All client caches were invalidated in this event loop iteration. Connections run only
     /// between iterations, so later changes in the same iteration have nothing to invalidate.
@@ -86,7 +86,7 @@ pub(crate) struct Tracking {
     /// Discarded tracking tables. The next tick hands them off to be freed, because freeing a table
     /// would block the event loop for too long.
     garbage: Vec<Table>,
-    iteration: IterationWork,
+    iteration: InvalidationWork,
 }
 
 impl Tracking {
@@ -212,7 +212,7 @@ impl Tracking {
     /// Resets the work budget and the invalidation state at the end of an event loop iteration,
     /// because connections run next and may cache keys again.
     pub(crate) fn end_turn(&mut self) {
-        self.iteration = IterationWork::default();
+        self.iteration = InvalidationWork::default();
     }
 
     pub(crate) fn invalidate_all(&mut self) {

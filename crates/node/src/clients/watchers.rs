@@ -36,7 +36,7 @@ use crate::context::local::LocalNode;
 
 /// The purpose of a linearizable read on behalf of new watchers: to catch up with the cluster
 /// format, or to get the current revision.
-enum BarrierRead {
+enum BarrierPurpose {
     Format,
     Revision,
 }
@@ -52,7 +52,7 @@ pub(crate) struct Watchers {
     /// streams consume pages only between iterations, and further reads could evict the new page
     /// from the cache before it is consumed.
     has_finished_catch_up: bool,
-    barrier: InternalSession<(BarrierResult, BarrierRead)>,
+    barrier: InternalSession<(BarrierResult, BarrierPurpose)>,
     /// A read barrier for new watchers whose linearizable read has failed. The next tick retries
     /// the read.
     failed_barrier: Option<BarrierResult>,
@@ -151,11 +151,13 @@ impl Watchers {
             Some((Err(_), (barrier, _))) => self.failed_barrier = Some(barrier),
             // The leader served the read because this node's disk is full, so this node has still
             // not applied the cluster format.
-            Some((Ok(_), (barrier, BarrierRead::Format))) if !replica.has_state() => {
+            Some((Ok(_), (barrier, BarrierPurpose::Format))) if !replica.has_state() => {
                 self.failed_barrier = Some(barrier);
             }
-            Some((Ok(_), (barrier, BarrierRead::Format))) => self.read_revision(replica, barrier),
-            Some((Ok(reply), (barrier, BarrierRead::Revision))) => {
+            Some((Ok(_), (barrier, BarrierPurpose::Format))) => {
+                self.read_revision(replica, barrier);
+            }
+            Some((Ok(reply), (barrier, BarrierPurpose::Revision))) => {
                 let revision = RangeRequest::parse(reply).map(|range| range.revision);
                 self.table.complete_barrier(&barrier, revision.map_err(|why| why.to_string()));
             }
@@ -168,7 +170,11 @@ impl Watchers {
         }
         // This node's current format would reject VKV.RANGE. However, a new member may simply not
         // have applied the cluster's format yet, so catch up with a linearizable DBSIZE first.
-        self.barrier.begin(replica, &call(CommandId::Dbsize, &[]), (barrier, BarrierRead::Format));
+        self.barrier.begin(
+            replica,
+            &call(CommandId::Dbsize, &[]),
+            (barrier, BarrierPurpose::Format),
+        );
     }
 
     /// Starts a minimal linearizable range read, whose reply contains the current revision for
@@ -176,7 +182,7 @@ impl Watchers {
     fn read_revision(&mut self, replica: &mut Replica, barrier: BarrierResult) {
         let range = KeyRange::key(&b"\0"[..]);
         let read = RangeRequest { range, count_only: true, ..RangeRequest::default() };
-        self.barrier.begin(replica, &read.call(), (barrier, BarrierRead::Revision));
+        self.barrier.begin(replica, &read.call(), (barrier, BarrierPurpose::Revision));
     }
 
     /// Returns the work done for watchers in this event loop iteration.

@@ -54,7 +54,7 @@ pub struct PublishedSettings {
 /// Versions of the cluster-wide `max-memory` setting. A shard member copies them from the root
 /// group's member on the same node.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LimitVersions {
+pub(crate) struct MaxMemoryVersions {
     /// The version of `max-memory` that this node has processed. `None` if the node does not adopt
     /// cluster-wide settings.
     own: Option<u64>,
@@ -69,7 +69,7 @@ pub(crate) struct ClusterSettings {
     received: BTreeMap<NodeId, Updates>,
     /// The newest update of each setting, among this member's updates and all received updates.
     newest: watch::Sender<Updates>,
-    pub(crate) versions: LimitVersions,
+    pub(crate) versions: MaxMemoryVersions,
     /// The version of `max-memory` in each member's last health report. It is `None` for members
     /// that do not adopt cluster-wide settings: embedded nodes.
     reported_versions: BTreeMap<NodeId, Option<u64>>,

@@ -10,7 +10,7 @@ use quorate_api::backup::Schedule;
 use quorate_api::buffers::Pool;
 use quorate_api::load::LoadByUser;
 use quorate_api::settings::LiveSettings;
-use quorate_api::traffic::Tap;
+use quorate_api::traffic::TrafficTap;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, NodeShardingRole, Secret};
@@ -179,7 +179,7 @@ pub struct Config {
     /// A guard that counts this shard member when the process divides its resource limits, until
     /// the last clone is dropped.
     #[doc(hidden)]
-    pub counted: Option<Arc<quorate_replica::ByteShare>>,
+    pub counted: Option<Arc<quorate_replica::ByteContribution>>,
     /// A hook that starts this node's shard members instead of [`Node::start_async`](crate::Node).
     /// The hook's type is defined in this crate's highest layer, but this crate never calls the
     /// hook.
@@ -187,7 +187,7 @@ pub struct Config {
     pub shard_starter: Option<Arc<dyn crate::shards::ShardStarter>>,
     /// The observers of traffic, which all members and front-ends of this node share.
     #[doc(hidden)]
-    pub tap: Tap,
+    pub tap: TrafficTap,
     /// The memory for requests and replies, which all members and front-ends of this node share.
     #[doc(hidden)]
     pub buffers: Pool,
@@ -363,7 +363,7 @@ impl Config {
             share: ResourceShare::WHOLE,
             counted: None,
             shard_starter: None,
-            tap: Tap::default(),
+            tap: TrafficTap::default(),
             buffers: Pool::default(),
             ledger: LoadByUser::default(),
         }

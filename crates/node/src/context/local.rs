@@ -26,14 +26,14 @@ pub(crate) struct LocalNode {
     pub(crate) started_at: Mono,
     pub(crate) backup_age: quorate_api::backup::BackupAge,
     /// The state copied from the root group's member on this node. Only used by shard members.
-    pub(crate) of_root: RootState,
+    pub(crate) of_root: RootGroupInfo,
     /// The lock on the data directory, held until the node is dropped.
     pub(crate) _lock: Box<dyn DirLock>,
 }
 
 /// The state that a shard member copies from the root group's member on the same node.
 #[derive(Debug, Default)]
-pub(crate) struct RootState {
+pub(crate) struct RootGroupInfo {
     /// This member's copy of the backup history that the root group stores for this shard.
     pub(crate) backups: History,
     /// Whether a standby has taken over from this cluster. Only the root group's member persists

@@ -116,7 +116,7 @@ impl Driver {
                 }
             }
             Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),
-            Frame::Publish { .. } | Frame::FeedRun { .. } | Frame::FeedControl { .. } => {
+            Frame::Publish { .. } | Frame::FeedBatch { .. } | Frame::FeedControl { .. } => {
                 self.channels.receive(&self.replica, from, frame);
             }
             Frame::Subscriptions { is_first, counts } => {

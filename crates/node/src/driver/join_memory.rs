@@ -22,7 +22,7 @@ const NEARLY_EMPTY_DIVISOR: u64 = 16;
 
 /// The inputs that determine whether a node has enough memory to join.
 #[derive(Clone, Copy, Debug)]
-struct MemoryCheck {
+struct JoinMemoryInputs {
     /// The memory limit that the joining node will have as a member.
     node_limit: u64,
     /// The lowest memory limit of the current members. `u64::MAX` if all members use the disk
@@ -40,7 +40,7 @@ struct MemoryCheck {
     rebuilds_unknown_member: bool,
 }
 
-impl MemoryCheck {
+impl JoinMemoryInputs {
     /// Collects the inputs of the memory check. Returns `None` unless this is the root group, and
     /// the joining node is new and has a memory limit.
     fn of(driver: &Driver, info: &NodeInfo) -> Option<Self> {
@@ -158,7 +158,7 @@ pub(crate) async fn refusal(
     driver: &RefCell<Driver>,
     info: &NodeInfo,
 ) -> Result<Option<String>, Error> {
-    let Some(mut join) = MemoryCheck::of(&driver.borrow(), info) else { return Ok(None) };
+    let Some(mut join) = JoinMemoryInputs::of(&driver.borrow(), info) else { return Ok(None) };
     if let Some(limit) = join.configured_limit
         && limit != join.node_limit
         // `check_adoption` keeps a node from lowering its limit below that of the cluster.
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_join_may_lower_max_memory_only_for_a_rebuild_or_a_nearly_empty_cluster() {
-        let forming = MemoryCheck {
+        let forming = JoinMemoryInputs {
             node_limit: 800,
             cluster_limit: 6400,
             leader_limit: 6400,
@@ -200,19 +200,22 @@ mod tests {
             will_vote: true,
             rebuilds_unknown_member: false,
         };
-        let rebuilding = MemoryCheck { rebuilds_unknown_member: true, ..forming };
+        let rebuilding = JoinMemoryInputs { rebuilds_unknown_member: true, ..forming };
         for (join, is_allowed) in [
             (forming, true),
-            (MemoryCheck { data_bytes: 400, ..rebuilding }, true),
-            (MemoryCheck { data_bytes: 401, ..rebuilding }, false),
-            (MemoryCheck { data_bytes: 51, ..forming }, false),
-            (MemoryCheck { will_vote: false, ..forming }, false),
-            (MemoryCheck { configured_limit: Some(6400), ..forming }, false),
-            (MemoryCheck { configured_limit: Some(6400), cluster_limit: 800, ..forming }, false),
-            (MemoryCheck { node_limit: 6336, data_bytes: 6500, ..forming }, true),
-            (MemoryCheck { node_limit: 6335, data_bytes: 6500, ..forming }, false),
-            (MemoryCheck { cluster_limit: u64::MAX, data_bytes: 800, ..forming }, true),
-            (MemoryCheck { cluster_limit: u64::MAX, data_bytes: 801, ..forming }, false),
+            (JoinMemoryInputs { data_bytes: 400, ..rebuilding }, true),
+            (JoinMemoryInputs { data_bytes: 401, ..rebuilding }, false),
+            (JoinMemoryInputs { data_bytes: 51, ..forming }, false),
+            (JoinMemoryInputs { will_vote: false, ..forming }, false),
+            (JoinMemoryInputs { configured_limit: Some(6400), ..forming }, false),
+            (
+                JoinMemoryInputs { configured_limit: Some(6400), cluster_limit: 800, ..forming },
+                false,
+            ),
+            (JoinMemoryInputs { node_limit: 6336, data_bytes: 6500, ..forming }, true),
+            (JoinMemoryInputs { node_limit: 6335, data_bytes: 6500, ..forming }, false),
+            (JoinMemoryInputs { cluster_limit: u64::MAX, data_bytes: 800, ..forming }, true),
+            (JoinMemoryInputs { cluster_limit: u64::MAX, data_bytes: 801, ..forming }, false),
         ] {
             assert_eq!(join.is_allowed(), is_allowed, "{join:?}");
         }

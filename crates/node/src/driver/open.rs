@@ -38,7 +38,7 @@ use crate::context::config::{Config, ENGINE_DIR, GROUP, factory_of};
 use crate::context::directories;
 use crate::context::identity::{self, Identity, IdentityError};
 use crate::context::join_status::{JoinStatus, at_first};
-use crate::context::local::{LocalNode, RootState};
+use crate::context::local::{LocalNode, RootGroupInfo};
 use crate::context::mailbox::Mailbox;
 use crate::context::start_error::StartError;
 use crate::context::volume::{self, VolumeMonitor};
@@ -523,7 +523,7 @@ fn assemble(
         join_status: JoinStatus::default(),
         started_at: env.clock.now(),
         backup_age: quorate_api::backup::BackupAge::default(),
-        of_root: RootState::default(),
+        of_root: RootGroupInfo::default(),
         _lock: lock,
     };
     health.cross_slot_file.load(&local, &replica);

@@ -80,7 +80,7 @@ enum Step {
 
 /// A node that responded to a probe, and the address that was probed.
 #[derive(Clone, Debug)]
-struct Responder {
+struct ProbedNode {
     addr: String,
     info: NodeInfo,
 }
@@ -152,14 +152,14 @@ fn is_bound_to(info: &NodeInfo, cluster: ClusterId) -> bool {
 
 /// Chooses the next bootstrap step from this node's state `own` and the probe responses `others`.
 /// `nodes` is the expected number of initial members.
-fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
+fn decide(own: &NodeInfo, others: &[ProbedNode], nodes: usize) -> Step {
     if own.pledge.0 != 0 {
         return decide_pledged(own, others, nodes);
     }
     if let Some(member) = others.iter().find(|peer| peer.info.cluster.0 != 0) {
         return Step::Join(member.addr.clone());
     }
-    let is_bootstrapping = |peer: &&Responder| peer.info.expect != 0;
+    let is_bootstrapping = |peer: &&ProbedNode| peer.info.expect != 0;
     let initial_members: Vec<_> =
         others.iter().filter(is_bootstrapping).map(|peer| &peer.info).collect();
     if let Some(other) = initial_members.iter().find(|info| info.expect != nodes as u64) {
@@ -213,7 +213,7 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
 }
 
 /// Chooses the next bootstrap step for a node that has already pledged to a plan.
-fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
+fn decide_pledged(own: &NodeInfo, others: &[ProbedNode], nodes: usize) -> Step {
     assert_ne!(own.pledge.0, 0, "a node must pledge before it can start");
     let bound = others.iter().map(|peer| &peer.info).filter(|info| is_bound_to(info, own.pledge));
     let bound: Vec<_> = bound.chain([own]).collect();
@@ -227,7 +227,7 @@ fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
         // current address.
         return Step::Join(member.addr.clone());
     }
-    let is_bound_elsewhere = |peer: &&Responder| {
+    let is_bound_elsewhere = |peer: &&ProbedNode| {
         let info = &peer.info;
         info.cluster.0 != 0 || (info.expect != 0 && info.pledge.0 != 0 && info.pledge != own.pledge)
     };
@@ -328,12 +328,12 @@ fn find_permit(local: &mut LocalNode) -> Result<(), String> {
 }
 
 /// Probes all seed addresses, and returns the other nodes that respond, without duplicates.
-async fn probe_seeds(node: &Node, seeds: &[String]) -> Vec<Responder> {
+async fn probe_seeds(node: &Node, seeds: &[String]) -> Vec<ProbedNode> {
     let (env, own) = {
         let driver = node.driver.borrow();
         (driver.local.env.clone(), driver.local.identity.instance)
     };
-    let mut found: Vec<Responder> = Vec::new();
+    let mut found: Vec<ProbedNode> = Vec::new();
     for addr in all_addrs(&env, seeds).await {
         let Ok(welcome) = node.peers.ask(&addr, ConnectionPurpose::Probe).await else { continue };
         let mut info = welcome.info;
@@ -343,7 +343,7 @@ async fn probe_seeds(node: &Node, seeds: &[String]) -> Vec<Responder> {
         if info.peer_addr.is_empty() {
             info.peer_addr.clone_from(&addr);
         }
-        found.push(Responder { addr, info });
+        found.push(ProbedNode { addr, info });
     }
     found
 }

@@ -34,7 +34,7 @@ use tokio::sync::mpsc;
 use crate::cluster::membership::votes::has_caught_up;
 use crate::cluster::requests::layout::FIRST_FORMAT;
 use crate::cluster::start::{InitialState, bootstrap_cluster};
-use crate::context::cluster_settings::LimitVersions;
+use crate::context::cluster_settings::MaxMemoryVersions;
 use crate::context::config::{Config, JoinMode};
 use crate::context::start_error::StartError;
 use crate::driver::Driver;
@@ -92,7 +92,7 @@ pub struct RootReport {
     has_versioned: bool,
     /// True while the root group's member replays its log, and so may have an outdated layout.
     is_replaying: bool,
-    limit_versions: LimitVersions,
+    limit_versions: MaxMemoryVersions,
     format: u64,
     settings: LiveSettings,
     /// The node's backup schedule and the cluster's backup history, if backups are configured.

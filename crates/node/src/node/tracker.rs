@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::buffers::{Charge, Consumer};
+use quorate_api::buffers::{Charge, SharedBufferKind};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_replica::SharedSession;
 
@@ -28,7 +28,7 @@ impl TrackingHandle {
     ) -> Self {
         let Driver { tracking, replica, local, .. } = &mut *driver.borrow_mut();
         replica.record_all_changes(true);
-        let prefixes = local.config.buffers.account_of(Consumer::Subscriptions).charge(0);
+        let prefixes = local.config.buffers.account_of(SharedBufferKind::Subscriptions).charge(0);
         let id = tracking.register(queue);
         Self { driver: Rc::clone(driver), session: session.clone(), id, prefixes }
     }

@@ -7,7 +7,9 @@ use std::task::{Context, Poll};
 
 use quorate_api::Error;
 use quorate_api::acl::{AclVersion, WatchPermissions};
-use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest, WatchStream};
+use quorate_api::versioned::watch::{
+    WatchId, WatchNotification, WatchRefusal, WatchRequest, WatchStream,
+};
 
 use crate::clients::watchers::table::{PollResult, StreamId};
 use crate::driver::Driver;
@@ -78,12 +80,12 @@ impl WatchStream for NodeWatchStream {
         watchers.table.request_progress(self.id);
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<WatchNotification> {
         if self.end.is_none() {
             self.end = self.reason_to_end();
         }
         if let Some(end) = &self.end {
-            return Poll::Ready(Notice::Ended(end.clone()));
+            return Poll::Ready(WatchNotification::Ended(end.clone()));
         }
         let Driver { local, replica, watchers, .. } = &mut *self.driver.borrow_mut();
         let behind = watchers.table.watchers_behind();
@@ -96,7 +98,7 @@ impl WatchStream for NodeWatchStream {
             (PollResult::Yield, _) => local.env.tasks.wake_later(cx.waker()),
             (PollResult::Pending, outage) if outage > self.outage => {
                 self.outage = outage;
-                return Poll::Ready(Notice::NoLeader);
+                return Poll::Ready(WatchNotification::NoLeader);
             }
             (PollResult::Pending, _) => {}
         }

@@ -7,7 +7,8 @@ use quorate_api::shards::{ShardId, ShardMap};
 use quorate_consensus::{Index, MembershipConfig, SnapshotMetadata};
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{
-    Export, OmittedData, Restore, RestoreError as Stream, SnapshotMerger, StreamPart,
+    OmittedData, RestoreError as Stream, SnapshotExporter, SnapshotMerger, SnapshotRestorer,
+    StreamPart,
 };
 use quorate_node::Config;
 use quorate_node::directory::{ENGINE_DIR, StateMachine};
@@ -23,7 +24,7 @@ const ROOT_FIRST: &str = "a verified backup starts with the root group's system 
 
 /// The contents of a sharded backup that an unsharded cluster cannot have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Omissions {
+pub struct OmittedContents {
     /// Each namespace with a memory quota, formatted for a message, and the quota in bytes. Only a
     /// shard can enforce a quota.
     pub quotas: Vec<(String, u64)>,
@@ -39,7 +40,7 @@ pub(super) struct MergeResult {
     pub(super) verified: VerifiedBackup,
     /// The index from which the new cluster continues.
     pub(super) index: Index,
-    pub(super) omissions: Omissions,
+    pub(super) omissions: OmittedContents,
 }
 
 /// Merges all parts of the backup, and writes the state and the log into the data directory.
@@ -111,8 +112,8 @@ impl Merger<'_> {
         root.bootstrap_beyond(Index(first.index), NODE, &member, first.at_ms).map_err(unusable)?;
 
         let engine = self.config.cellar.fresh(&self.config.data_dir.join(ENGINE_DIR))?;
-        let mut restore = Restore::new(engine);
-        let mut export = Export::new(root.keyspace().view());
+        let mut restore = SnapshotRestorer::new(engine);
+        let mut export = SnapshotExporter::new(root.keyspace().view());
         let mut has_more = true;
         while has_more {
             let mut piece = Vec::new();
@@ -123,10 +124,11 @@ impl Merger<'_> {
     }
 
     /// Ends the merge, and removes the shard layout from the state.
-    fn finish(self) -> Result<(Keyspace, Omissions), Stream> {
+    fn finish(self) -> Result<(Keyspace, OmittedContents), Stream> {
         let (keyspace, OmittedData { indexes, has_import }) =
             self.merge.expect(ROOT_FIRST).finish()?;
-        let omissions = Omissions { quotas: self.quotas, duplicate_indexes: indexes, has_import };
+        let omissions =
+            OmittedContents { quotas: self.quotas, duplicate_indexes: indexes, has_import };
         let mut machine = StateMachine::of(keyspace).map_err(unusable)?;
         machine.settle_root(&ShardMap::default()).map_err(unusable)?;
         Ok((machine.into_keyspace(), omissions))

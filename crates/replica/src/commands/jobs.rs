@@ -21,7 +21,7 @@ pub(crate) enum PrefetchReason {
     Now,
 }
 
-pub(crate) enum CommandJob {
+pub(crate) enum CommandJobResult {
     /// The records that the entry at this index will read, fetched from the disk.
     KeysRead(Index, FetchedRecords, PrefetchReason),
     /// The replies of the read job with this number, which ran on a worker thread.

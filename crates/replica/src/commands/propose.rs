@@ -7,8 +7,8 @@
 //! later entry. An entry that pops for blocked clients remains a [`draft`] until those clients are
 //! confirmed to be still waiting.
 //!
-//! The leader builds one entry at a time, whose state is a [`NextEntry`]. An entry passes through a
-//! state without stopping if it has nothing to wait for.
+//! The leader builds one entry at a time, whose state is a [`NextEntryState`]. An entry passes
+//! through a state without stopping if it has nothing to wait for.
 //!
 //! | from | event | to |
 //! | --- | --- | --- |
@@ -70,7 +70,7 @@ use crate::encoding::frames::ForwardRefusal;
 use crate::state::machine::ReplyDestination;
 
 /// The state of the entry that the leader is building.
-pub(crate) enum NextEntry {
+pub(crate) enum NextEntryState {
     /// No entry has been started. `needs_trial` is true if the queued writes may exceed the free
     /// memory or unblock clients unpredictably, so that the leader is waiting to execute them
     /// speculatively.
@@ -81,13 +81,13 @@ pub(crate) enum NextEntry {
     Draft(Box<DraftEntry>),
 }
 
-impl Default for NextEntry {
+impl Default for NextEntryState {
     fn default() -> Self {
         Self::Idle { needs_trial: false }
     }
 }
 
-impl NextEntry {
+impl NextEntryState {
     pub(crate) fn is_idle(&self) -> bool {
         matches!(self, Self::Idle { .. })
     }
@@ -119,7 +119,7 @@ impl NextEntry {
 /// The leader's state, and the components of the replica with which the leader builds an entry.
 pub(crate) struct Proposer<'a> {
     pub(crate) on: &'a mut ReplicaContext,
-    pub(crate) next_entry: &'a mut NextEntry,
+    pub(crate) next_entry: &'a mut NextEntryState,
     pub(crate) writes: LeaderQueue<'a>,
     pub(crate) queue: &'a mut BlockedCommandQueue,
     pub(crate) clients: &'a mut BlockedClients,
@@ -169,7 +169,7 @@ impl LeaderStatus for ReplicaLeaderStatus<'_> {
         let needs_trial = match commands {
             QueuedCommands::Retries => queue.needs_trial,
             QueuedCommands::Writes | QueuedCommands::None => {
-                matches!(self.proposer.next_entry, NextEntry::Idle { needs_trial: true })
+                matches!(self.proposer.next_entry, NextEntryState::Idle { needs_trial: true })
                     || writes.next_has_scripts()
             }
         };
@@ -213,7 +213,7 @@ impl Proposer<'_> {
 
     /// Advances the leader's next entry by one step. Returns false if nothing can be done now.
     pub(crate) fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
-        if let NextEntry::Draft(_) = self.next_entry {
+        if let NextEntryState::Draft(_) = self.next_entry {
             return Ok(self.poll_draft(cx));
         }
         if self.next_entry.is_staging() {
@@ -361,7 +361,7 @@ impl Proposer<'_> {
         };
         let queue = &mut *self.queue;
         queue.needs_trial = matches!(deferred, Some(TrialReason::UnpredictableRetries));
-        let NextEntry::Idle { needs_trial } = self.next_entry else {
+        let NextEntryState::Idle { needs_trial } = self.next_entry else {
             unreachable!("the leader builds one entry at a time")
         };
         *needs_trial = matches!(deferred, Some(TrialReason::UnpredictableWrites));

@@ -59,7 +59,7 @@ const MERGED_PART: u64 = 2;
 
 /// The disk space that the state needs, excluding the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct StateDiskSpace {
+pub(crate) struct StateSpaceEstimate {
     /// The bytes that the next snapshot or flush must write before the log can be compacted.
     next: u64,
     /// The measured size of the existing files, which stay on disk until `next` is written.
@@ -70,7 +70,7 @@ pub(crate) struct StateDiskSpace {
     log_min: u64,
 }
 
-impl StateDiskSpace {
+impl StateSpaceEstimate {
     /// The space needed by a state that is saved as snapshot files. The newest file has `last`
     /// bytes.
     pub(crate) fn in_files(stats: &EngineStats, last: u64, log_min: u64) -> Self {
@@ -234,7 +234,7 @@ impl ReplicaContext {
     /// state's needs from the engine's statistics, the volume's size and the minimum log size.
     pub(crate) fn divide_volume(
         &mut self,
-        state: impl FnOnce(&EngineStats, u64, u64) -> StateDiskSpace,
+        state: impl FnOnce(&EngineStats, u64, u64) -> StateSpaceEstimate,
     ) {
         // Update this shard's share of the volume now: the share grows with the shard's data, which
         // may double between two measurements of the volume.
@@ -367,8 +367,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn of(data: u64) -> StateDiskSpace {
-        StateDiskSpace {
+    fn of(data: u64) -> StateSpaceEstimate {
+        StateSpaceEstimate {
             next: data,
             last: 0,
             then: data,
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn a_volume_of_three_times_the_state_size_gives_the_log_a_third_of_its_space() {
         let LogSpaceBudget { log_bytes, is_short } =
-            StateDiskSpace { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
+            StateSpaceEstimate { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
         assert!(!is_short && log_bytes > 300 * MIB, "{log_bytes}");
     }
 

@@ -8,7 +8,7 @@ use quorate_engine::EngineError;
 use quorate_env::Lane;
 
 /// The result of a job that the context itself has started.
-pub(crate) enum ContextJob {
+pub(crate) enum ContextJobResult {
     EngineWorked,
     /// A sampled estimate of the evictable bytes, grouped by how rarely or long ago they were used.
     ColdnessSampled(Result<crate::context::memory_share::EvictionHistogram, EngineError>),

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use quorate_engine::{Engine, Work, WorkKind};
+use quorate_engine::{BackgroundJob, Engine, WorkKind};
 use quorate_env::{Lane, Tasks};
 
 /// The number of worker threads that read from the disk in parallel.
@@ -48,7 +48,7 @@ impl DiskEngineThreads {
         }
     }
 
-    pub(crate) fn lane_for(&self, work: &Work) -> &dyn Lane {
+    pub(crate) fn lane_for(&self, work: &BackgroundJob) -> &dyn Lane {
         match work.kind {
             WorkKind::Flush => &*self.flush,
             WorkKind::Compact if work.is_urgent => &*self.compact_urgently,
@@ -107,7 +107,7 @@ mod tests {
 
     /// Simulates an overloaded machine: worker threads with normal priority run a job immediately,
     /// and background threads never run.
-    struct OverloadedTasks;
+    struct OverloadedScheduler;
 
     struct FakeLane {
         is_low: bool,
@@ -121,7 +121,7 @@ mod tests {
         }
     }
 
-    impl Tasks for OverloadedTasks {
+    impl Tasks for OverloadedScheduler {
         fn spawn(&self, _: Task) {
             unreachable!("lanes need no tasks");
         }
@@ -137,10 +137,10 @@ mod tests {
 
     #[test]
     fn on_a_busy_machine_only_compaction_that_is_not_urgent_waits() {
-        let lanes = DiskEngineThreads::start(&OverloadedTasks);
+        let lanes = DiskEngineThreads::start(&OverloadedScheduler);
         let runs = |(kind, is_urgent)| {
             let (done, was_done) = std::sync::mpsc::channel();
-            let mut work = Work::new(kind, move || done.send(()).unwrap());
+            let mut work = BackgroundJob::new(kind, move || done.send(()).unwrap());
             work.is_urgent = is_urgent;
             lanes.lane_for(&work).submit(Box::new(move || work.run()));
             was_done.try_recv().is_ok()

@@ -18,14 +18,14 @@ use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{
     Group, GroupId, GroupRole, Index, MembershipConfig, NodeId, SharedLog, Term,
 };
-use quorate_engine::Background;
+use quorate_engine::BackgroundOps;
 use quorate_env::{Env, Mono};
 use quorate_keyspace::{Counters, Keyspace, WorkUnits};
 
 use crate::context::availability::Availability;
 use crate::context::disk_share::DiskSpaceAllocator;
 use crate::context::effects::NodeEffectQueue;
-use crate::context::jobs::{ContextJob, JobRunner};
+use crate::context::jobs::{ContextJobResult, JobRunner};
 use crate::context::lanes::WorkerThreads;
 use crate::context::links::PeerLinks;
 use crate::context::listeners::SubscriberCounts;
@@ -487,10 +487,10 @@ impl ReplicaContext {
     /// Starts the engine's due background work.
     pub(crate) fn start_engine_work(&mut self) {
         let Some(lanes) = &self.lanes.engine else { return };
-        while let Some(work) = self.machine.background().and_then(Background::take_work) {
+        while let Some(work) = self.machine.background().and_then(BackgroundOps::take_work) {
             self.jobs.run(lanes.lane_for(&work), move || {
                 work.run();
-                ContextJob::EngineWorked
+                ContextJobResult::EngineWorked
             });
         }
     }

@@ -31,7 +31,7 @@ pub(crate) use self::versioned::StoredKeyKinds;
 use crate::context::disk_share::DiskUsage;
 use crate::context::local::reserve;
 use crate::context::memory_share::line::ExclusiveWorkQueue;
-use crate::context::memory_share::scale::{ByteShare, SharedByteTotal};
+use crate::context::memory_share::scale::{ByteContribution, SharedByteTotal};
 
 /// The disk space for two snapshots and a minimal log is twice the data size, plus the data size
 /// divided by this.
@@ -85,7 +85,7 @@ pub struct NodeUsageCounters {
 
 impl NodeUsageCounters {
     /// Counts one shard replica until the returned value is dropped.
-    pub fn count_member(&self) -> ByteShare {
+    pub fn count_member(&self) -> ByteContribution {
         self.shards.put(1)
     }
 
@@ -177,7 +177,7 @@ impl UsageAndLimit {
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
     pub(crate) neighbours: NodeUsageCounters,
-    data: ByteShare,
+    data: ByteContribution,
     part: MemoryRequestHandle,
     sampling: SamplingState,
     /// The data size above which this replica evicts keys. Its limit for writes can be lower, until
@@ -195,8 +195,8 @@ pub(crate) struct MemoryBudget {
     /// reported. Shares are measured in memory bytes, from which the file size can differ widely.
     pub(crate) told_bytes: Option<u64>,
     is_root: bool,
-    memory: ByteShare,
-    files: ByteShare,
+    memory: ByteContribution,
+    files: ByteContribution,
     /// The size of all replicas' files plus the free disk space, at the last measurement.
     volume_bytes: Option<u64>,
     /// The bytes of this replica's first snapshot that have arrived.

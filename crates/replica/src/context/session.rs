@@ -46,8 +46,8 @@ use self::resubmission::ResubmitBuffer;
 use self::senders::CommandUsers;
 use self::waiting::SuspensionState;
 pub(crate) use self::workers::JobCounts;
-use self::workers::JobWorkerState;
-use crate::context::admission::demand::WriteDemand;
+use self::workers::SessionJobState;
+use crate::context::admission::demand::WriteCostEstimate;
 use crate::context::admission::window::WritePermit;
 use crate::encoding::entry::AclPreconditions;
 
@@ -57,7 +57,7 @@ pub(crate) struct QueuedCommand {
     pub(crate) number: u64,
     pub(crate) kind: CommandKind,
     pub(crate) part: Vec<u8>,
-    pub(crate) demand: WriteDemand,
+    pub(crate) demand: WriteCostEstimate,
 }
 
 /// A command that waited for earlier commands and may now start: its reply handle and its encoding.
@@ -132,7 +132,7 @@ impl CommandKind {
 }
 
 /// A reply, and the memory that the buffer pool is charged for it.
-pub(crate) type ChargedReply = (Answer, Option<Box<Charge>>);
+pub(crate) type AccountedReply = (Answer, Option<Box<Charge>>);
 
 /// Replies below this size are not charged to the buffer pool.
 pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
@@ -153,7 +153,7 @@ pub(crate) enum ReplyOwnership {
 #[derive(Debug, Default)]
 struct SessionState {
     /// The replies to the commands from number `base` on. `None` marks an unfinished command.
-    answers: VecDeque<Option<ChargedReply>>,
+    answers: VecDeque<Option<AccountedReply>>,
     /// The buffer pool, if any, that is charged for replies until the connection takes them.
     pool: Option<Pool>,
     /// The session's account in `pool`, opened for the first large reply.
@@ -198,7 +198,7 @@ struct SessionState {
     /// The tickets (IDs) of the session's blocked commands.
     tickets: Vec<u64>,
     pops: BlockingPopState,
-    worker: JobWorkerState,
+    worker: SessionJobState,
     /// The version of the permissions of the session's user, if it has a user.
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,
@@ -254,12 +254,12 @@ impl SharedSession {
 
     /// Registers a new command that is exempt from admission control.
     pub(crate) fn enter(&self, kind: CommandKind) -> StartDecision {
-        self.enter_with(kind, WriteDemand::default())
+        self.enter_with(kind, WriteCostEstimate::default())
     }
 
     /// Assigns the next number to a new command, and decides whether the command may start.
     #[inline]
-    pub(crate) fn enter_with(&self, kind: CommandKind, demand: WriteDemand) -> StartDecision {
+    pub(crate) fn enter_with(&self, kind: CommandKind, demand: WriteCostEstimate) -> StartDecision {
         let mut state = self.0.borrow_mut();
         let number = state.next_number();
         state.answers.push_back(None);
@@ -434,7 +434,7 @@ impl SharedSession {
     }
 
     /// Polls for the next reply, together with its charge to the buffer pool.
-    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<ChargedReply> {
+    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<AccountedReply> {
         let mut state = self.0.borrow_mut();
         if let Some(Some(_)) = state.answers.front() {
             state.base += 1;
@@ -527,7 +527,7 @@ impl SessionState {
 
     /// Charges a large reply to the buffer pool, or replaces it with an error if the pool is full.
     /// The reply to a write is never replaced, because the write has taken effect.
-    fn weigh(&self, reply_handle: &ReplyHandle, answer: Answer) -> ChargedReply {
+    fn weigh(&self, reply_handle: &ReplyHandle, answer: Answer) -> AccountedReply {
         let Ok(reply) = &answer else { return (answer, None) };
         let Some(pool) = self.pool_of(reply_handle.kind, reply) else { return (answer, None) };
         let bytes = reply_handle.weight_of(reply);
@@ -568,7 +568,7 @@ impl SessionState {
     /// Counts a command as started and returns its admission permit. Returns `None` if the command
     /// must wait for conflicting earlier commands or for admission.
     #[inline]
-    fn begin(&mut self, kind: CommandKind, demand: WriteDemand) -> Option<WritePermit> {
+    fn begin(&mut self, kind: CommandKind, demand: WriteCostEstimate) -> Option<WritePermit> {
         let blocked = match kind {
             CommandKind::Write => self.reads > 0 || self.is_writing_alone,
             CommandKind::Staged => !self.is_idle(),

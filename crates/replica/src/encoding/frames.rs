@@ -76,8 +76,8 @@ pub enum Frame {
     Publish { message: Message },
     /// Consecutive Pub/Sub messages from the member `from`, numbered from `first`. `feed`
     /// identifies the sending process. A receiver other than `to` relays the frame to `to`.
-    FeedRun { from: NodeId, to: NodeId, feed: u64, first: u64, run: MessageRun },
-    /// An acknowledgement of [`Frame::FeedRun`] frames, or their sender's position in the message
+    FeedBatch { from: NodeId, to: NodeId, feed: u64, first: u64, batch: MessageBatch },
+    /// An acknowledgement of [`Frame::FeedBatch`] frames, or their sender's position in the message
     /// sequence. The node encodes `body`.
     FeedControl { from: NodeId, to: NodeId, body: Bytes },
     /// The sender's Pub/Sub subscriber counts, encoded by the node. If `is_first` is set, they
@@ -123,9 +123,9 @@ pub enum Frame {
     Table { table: Bytes },
 }
 
-/// The consecutive Pub/Sub messages in a [`Frame::FeedRun`].
+/// The consecutive Pub/Sub messages in a [`Frame::FeedBatch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MessageRun {
+pub struct MessageBatch {
     /// Small messages, encoded by the node.
     pub packed: Bytes,
     /// A last message, which is not packed because it is expensive to copy.
@@ -240,7 +240,9 @@ impl Frame {
             Self::Tickets { .. } => head(16, &[]),
             Self::UsersAsk { index } => head(17, &[index.0]),
             Self::UsersHave { index } => head(18, &[index.0]),
-            Self::FeedRun { from, to, feed, first, .. } => head(19, &[from.0, to.0, *feed, *first]),
+            Self::FeedBatch { from, to, feed, first, .. } => {
+                head(19, &[from.0, to.0, *feed, *first]);
+            }
             Self::FeedControl { from, to, .. } => head(20, &[from.0, to.0]),
             Self::Usage { applied, bytes, .. } => head(24, &[applied.0, *bytes]),
             Self::Ping { sent_ns } => head(25, &[*sent_ns]),
@@ -282,9 +284,9 @@ impl Frame {
             | Self::AdminAnswer { answer: bytes, .. }
             | Self::Usage { reads: bytes, .. } => put_bytes(out, bytes),
             Self::Publish { message } => put_message(out, message),
-            Self::FeedRun { run, .. } => {
-                put_bytes(out, &run.packed);
-                run.large.iter().for_each(|message| put_message(out, message));
+            Self::FeedBatch { batch, .. } => {
+                put_bytes(out, &batch.packed);
+                batch.large.iter().for_each(|message| put_message(out, message));
             }
             Self::Tickets { message } => message.encode(out),
             Self::Transfer { refusal: text, .. }
@@ -394,7 +396,7 @@ fn read_about_messages(tag: u8, reader: &mut WireReader) -> Result<Frame, Decode
     }
     let (feed, first, packed) = (reader.varint()?, reader.varint()?, reader.bytes()?);
     let large = (reader.left() > 0).then(|| read_message(reader).map(Box::new)).transpose()?;
-    Ok(Frame::FeedRun { from, to, feed, first, run: MessageRun { packed, large } })
+    Ok(Frame::FeedBatch { from, to, feed, first, batch: MessageBatch { packed, large } })
 }
 
 fn put_message(out: &mut Vec<u8>, message: &Message) {
@@ -534,8 +536,9 @@ mod tests {
         let topic = Topic { kind: TopicKind::Channel, name: Bytes::from_static(b"news") };
         let large = Box::new(Message { topic, payload: Bytes::from_static(b"hello") });
         for (packed, large) in [("p", None), ("p", Some(large.clone())), ("", Some(large))] {
-            let run = MessageRun { packed: packed.into(), large };
-            let frame = Frame::FeedRun { from: NodeId(1), to: NodeId(2), feed: 7, first: 300, run };
+            let batch = MessageBatch { packed: packed.into(), large };
+            let frame =
+                Frame::FeedBatch { from: NodeId(1), to: NodeId(2), feed: 7, first: 300, batch };
             let mut out = Vec::new();
             frame.encode(GroupId(1), &mut out);
             assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), frame)));

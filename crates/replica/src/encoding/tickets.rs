@@ -23,11 +23,11 @@ pub(crate) fn of_logged(revision: u64, format: u64) -> u64 {
 
 /// On the leader, assigns IDs (tickets) to the pops that block without a log entry.
 #[derive(Debug, Default)]
-pub(crate) struct BlockedIdAllocator {
+pub(crate) struct BlockedPopIdAllocator {
     next: u64,
 }
 
-impl BlockedIdAllocator {
+impl BlockedPopIdAllocator {
     /// Returns `count` new tickets, or an empty range if too few are left for the commit index
     /// `commit`. The entry at `commit` must be of this leader's own term, so that no other leader
     /// returns the same tickets.
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn the_ids_of_unlogged_blocked_pops_sort_between_the_ids_of_consecutive_entries() {
         let logged = |index, position| of_logged(index * PER_ENTRY + position, REHEARSED_FORMAT);
-        let mut counter = BlockedIdAllocator::default();
+        let mut counter = BlockedPopIdAllocator::default();
         let (first, rest) = (counter.take(Index(5), 3), counter.take(Index(5), PER_ENTRY - 3));
         assert!(logged(5, PER_ENTRY - 1) < first.start && first.end == rest.start);
         assert!(rest.end <= logged(6, 0) && counter.take(Index(5), 1).is_empty());

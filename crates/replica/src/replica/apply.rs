@@ -7,7 +7,7 @@ use std::ops::Range;
 use quorate_consensus::log::WriteCompletion;
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{CommittedEntry, EntryBody, FatalLogError, Index, SnapshotMetadata};
-use quorate_engine::Background;
+use quorate_engine::BackgroundOps;
 use quorate_env::Mono;
 
 use crate::commands::apply::addressees::ReplyRecipients;
@@ -203,7 +203,7 @@ impl Replica {
 
     /// Collects the results of the engine's finished background jobs, and starts new jobs.
     pub(crate) fn engine_worked(&mut self) -> Result<(), FatalError> {
-        self.local.machine.background().map_or(Ok(()), Background::settle)?;
+        self.local.machine.background().map_or(Ok(()), BackgroundOps::settle)?;
         self.durability.engine_worked(&mut self.local)?;
         self.local.start_engine_work();
         self.apply_queue.judge_crowd(&mut self.local);

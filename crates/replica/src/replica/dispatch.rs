@@ -20,7 +20,7 @@ use crate::commands::propose::free_space::memory_refusal;
 use crate::commands::users::AclContext;
 use crate::commands::write::batch::PipelinedReadOrder;
 use crate::commands::write::staging;
-use crate::context::admission::demand::WriteDemand;
+use crate::context::admission::demand::WriteCostEstimate;
 use crate::context::session::{
     CommandKind, QueuedCommand, ReadSizeClass, ReadyCommand, ReplyHandle, SharedSession,
     StartDecision, bytes_of,
@@ -73,13 +73,13 @@ impl Replica {
             return;
         }
         let asked = call.spec.asked_for(call.args);
-        let mut demand = WriteDemand::default();
+        let mut demand = WriteCostEstimate::default();
         let kind = if asked.is_write() && self.should_rehearse(session, call) {
             let is_planted = planted::is(PlantedBug::RehearsalSkipsBarrier);
             let stale = is_planted.then_some(Consistency::Stale { max_staleness: None });
             CommandKind::Read(stale.unwrap_or(Consistency::Linearizable), ReadSizeClass::Rehearsal)
         } else if asked.is_write() {
-            demand = WriteDemand::of_command(asked, call.args);
+            demand = WriteCostEstimate::of_command(asked, call.args);
             if self.keyspace().indexes_words_of(call.db, asked, call.args) {
                 demand.add_indexing(call.args);
             }
@@ -176,14 +176,14 @@ impl Replica {
         let mark = self.identify(session);
         let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
         let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
-        let demand = if reads { WriteDemand::default() } else { self.demand_of(transaction) };
+        let demand = if reads { WriteCostEstimate::default() } else { self.demand_of(transaction) };
         self.take_in(session, (kind, demand), calls.len() + 1, |out| {
             encode(out, &mark, name, put);
         });
     }
 
-    fn demand_of(&self, transaction: &Transaction) -> WriteDemand {
-        let mut demand = WriteDemand::of_transaction(transaction);
+    fn demand_of(&self, transaction: &Transaction) -> WriteCostEstimate {
+        let mut demand = WriteCostEstimate::of_transaction(transaction);
         for call in transaction.calls.iter().filter(|call| call.spec.is_write()) {
             if self.keyspace().indexes_words_of(call.db, call.spec, call.args.as_args()) {
                 demand.add_indexing(call.args.as_args());
@@ -207,7 +207,7 @@ impl Replica {
     fn take_in(
         &mut self,
         session: &SharedSession,
-        (kind, demand): (CommandKind, WriteDemand),
+        (kind, demand): (CommandKind, WriteCostEstimate),
         commands: usize,
         encode: impl Fn(&mut Vec<u8>),
     ) {

@@ -6,12 +6,12 @@ use quorate_consensus::EntryFetchRequest;
 use quorate_consensus::log::{LogEntry, LogError};
 use quorate_consensus::peers::LinkKind;
 
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::context::effects::{FatalError, NodeEffect};
-use crate::context::jobs::{ContextJob, OpaqueJobResult};
+use crate::context::jobs::{ContextJobResult, OpaqueJobResult};
 use crate::encoding::frames::Frame;
 use crate::replica::Replica;
-use crate::storage::jobs::StorageJob;
+use crate::storage::jobs::StorageJobResult;
 
 impl Replica {
     /// Passes the result of a worker thread's job to the component that waits for it.
@@ -20,8 +20,8 @@ impl Replica {
             Ok(job) => self.command_job_ended(*job),
             Err(Ok(job)) => self.storage_job_ended(*job),
             Err(Err(job)) => match *job.downcast().expect("each layer has one type of result") {
-                ContextJob::EngineWorked => self.engine_worked(),
-                ContextJob::ColdnessSampled(profile) => {
+                ContextJobResult::EngineWorked => self.engine_worked(),
+                ContextJobResult::ColdnessSampled(profile) => {
                     self.local.coldness_sampled(profile?);
                     Ok(())
                 }
@@ -29,72 +29,74 @@ impl Replica {
         }
     }
 
-    fn command_job_ended(&mut self, job: CommandJob) -> Result<(), FatalError> {
+    fn command_job_ended(&mut self, job: CommandJobResult) -> Result<(), FatalError> {
         let Self { local: on, writes, .. } = self;
         match job {
-            CommandJob::KeysRead(index, fetched, purpose) => {
+            CommandJobResult::KeysRead(index, fetched, purpose) => {
                 self.apply_queue.keys_read(on, index, fetched, purpose);
             }
-            CommandJob::Read(number, answered) => self.reads.came_back(on, number, answered?),
-            CommandJob::HousekeepingDue(due, fetched) => {
+            CommandJobResult::Read(number, answered) => self.reads.came_back(on, number, answered?),
+            CommandJobResult::HousekeepingDue(due, fetched) => {
                 on.machine.keyspace_mut().admit(fetched);
                 self.cleanup.told(on, due?);
             }
-            CommandJob::FetchedForTrial { number, fetched } => {
+            CommandJobResult::FetchedForTrial { number, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
                 if let Some(mut proposer) = self.proposer() {
                     proposer.trial_fetched(number)?;
                 }
             }
-            CommandJob::Tried { number, made, fetched } => {
+            CommandJobResult::Tried { number, made, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
                 if let Some(mut proposer) = self.proposer() {
                     proposer.trial_ended(number, *made)?;
                 }
             }
-            CommandJob::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
-            CommandJob::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
-            CommandJob::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
-            CommandJob::WriteSet(set) => self.reads.write_set_known(set?),
-            CommandJob::SourcesRead(number, fetched) => {
+            CommandJobResult::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
+            CommandJobResult::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
+            CommandJobResult::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
+            CommandJobResult::WriteSet(set) => self.reads.write_set_known(set?),
+            CommandJobResult::SourcesRead(number, fetched) => {
                 self.staging.sources_read(on, writes, number, fetched);
             }
-            CommandJob::Planned(object, plan) => self.staging.planned(on, writes, object, plan)?,
+            CommandJobResult::Planned(object, plan) => {
+                self.staging.planned(on, writes, object, plan)?;
+            }
         }
         Ok(())
     }
 
-    fn storage_job_ended(&mut self, job: StorageJob) -> Result<(), FatalError> {
+    fn storage_job_ended(&mut self, job: StorageJobResult) -> Result<(), FatalError> {
         let Self { local: on, durability, scrub, .. } = self;
         match job {
-            StorageJob::Made(mark, result) => {
+            StorageJobResult::Made(mark, result) => {
                 durability.files().map_or(Ok(()), |files| files.written(on, &mark, result))?;
             }
-            StorageJob::Checked(index, checked) => {
+            StorageJobResult::Checked(index, checked) => {
                 if let Some(files) = durability.files() {
                     files.checked(on, index, checked);
                 }
             }
-            StorageJob::Piece { transfer, piece } => {
+            StorageJobResult::Piece { transfer, piece } => {
                 self.sender.piece_read(on, durability, scrub, transfer, piece);
             }
-            StorageJob::Received { from, transfer, restored } => {
+            StorageJobResult::Received { from, transfer, restored } => {
                 self.receiver.received(on, durability, (from, transfer), restored);
                 self.update_role();
             }
-            StorageJob::ContentScrubbed(walk, more) => {
+            StorageJobResult::ContentScrubbed(walk, more) => {
                 let is_complete = matches!(more, Ok(false));
                 scrub.content_scrubbed(on, walk, more);
                 if is_complete {
                     self.compare_content();
                 }
             }
-            StorageJob::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
-            StorageJob::PieceTaken(bytes) => on.effects.push(NodeEffect::PieceTaken(bytes)),
-            StorageJob::TransferAt { to, transfer, offset } => {
+            StorageJobResult::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
+            StorageJobResult::PieceTaken(bytes) => on.effects.push(NodeEffect::PieceTaken(bytes)),
+            StorageJobResult::TransferAt { to, transfer, offset } => {
                 on.send_frame(to, LinkKind::Control, &Frame::TransferAt { transfer, offset });
             }
-            StorageJob::Fetched(fetch, read) => self.fetched(fetch, read)?,
+            StorageJobResult::Fetched(fetch, read) => self.fetched(fetch, read)?,
         }
         Ok(())
     }
@@ -137,7 +139,7 @@ impl Replica {
             let reader = self.log.borrow().reader(self.id, fetch.low, fetch.high, fetch.bytes_max);
             match reader {
                 Ok(reader) => {
-                    let read = move || StorageJob::Fetched(fetch, reader.read());
+                    let read = move || StorageJobResult::Fetched(fetch, reader.read());
                     self.jobs.run(&*self.lanes.old_entries, read);
                 }
                 Err(error) => {

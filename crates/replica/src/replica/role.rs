@@ -15,7 +15,7 @@ use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{NodeId, Term};
 use quorate_env::Mono;
 
-use crate::commands::propose::{NextEntry, Proposer};
+use crate::commands::propose::{NextEntryState, Proposer};
 use crate::commands::tickets::BlockedCommands;
 use crate::commands::tickets::queue::BlockedCommandQueue;
 use crate::commands::write::inbound::{FollowerBatches, LeaderQueue};
@@ -40,7 +40,7 @@ pub(crate) enum Role {
 #[derive(Default)]
 pub(crate) struct Leader {
     term: Term,
-    pub(crate) next_entry: NextEntry,
+    pub(crate) next_entry: NextEntryState,
     pub(crate) inbound: FollowerBatches,
     /// The blocked commands of all members.
     pub(crate) blocked: BlockedCommandQueue,
@@ -166,7 +166,7 @@ impl Replica {
     }
 
     /// Returns the entry that this node is building as the leader.
-    pub(crate) fn next_entry(&self) -> Option<&NextEntry> {
+    pub(crate) fn next_entry(&self) -> Option<&NextEntryState> {
         match &self.role {
             Role::Leader(leader) => Some(&leader.next_entry),
             Role::Follower(_) | Role::Leaderless => None,
@@ -177,8 +177,8 @@ impl Replica {
         match (&self.role, self.next_entry()) {
             (Role::Leaderless, _) => RoleState::Leaderless,
             (Role::Follower(_), _) => RoleState::Following,
-            (_, Some(NextEntry::Draft(_))) => RoleState::Draft,
-            (_, Some(NextEntry::Trial(_))) => RoleState::Trial,
+            (_, Some(NextEntryState::Draft(_))) => RoleState::Draft,
+            (_, Some(NextEntryState::Trial(_))) => RoleState::Trial,
             _ if self.writes.in_flight.is_empty() => RoleState::Idle,
             _ => RoleState::Replicating,
         }

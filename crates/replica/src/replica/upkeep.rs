@@ -8,7 +8,7 @@ use quorate_consensus::codec::WireReader;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{FatalLogError, Group, NodeId};
 
-use crate::commands::propose::NextEntry;
+use crate::commands::propose::NextEntryState;
 use crate::commands::read::reads::ReadIndexWaiter;
 use crate::context::effects::{FatalError, NodeEffect};
 use crate::context::relay::RelayKind;
@@ -41,7 +41,7 @@ impl Replica {
             proposer.on_tick()?;
         }
         self.tickets().on_tick();
-        let is_trying = self.next_entry().is_some_and(NextEntry::is_trial);
+        let is_trying = self.next_entry().is_some_and(NextEntryState::is_trial);
         let Self { local: on, writes, .. } = self;
         self.staging.on_tick(on, writes);
         let overdue_since = writes.on_tick(on, is_trying);

@@ -13,7 +13,7 @@ use quorate_consensus::{
     CommittedEntry, ConfigurationChange, EntryBody, Index, MemberChange, MembershipConfig, NodeId,
     Term,
 };
-use quorate_engine::{Background, Engine, EngineError};
+use quorate_engine::{BackgroundOps, Engine, EngineError};
 use quorate_keyspace::{
     EntryContext, FlushEvent, Keyspace, ListFormat, ReadBudget, ReadOutcome, blocked_on,
 };
@@ -206,12 +206,12 @@ impl StateMachine {
     }
 
     /// The engine's background work, if it has any.
-    pub(crate) fn background(&mut self) -> Option<&mut dyn Background> {
+    pub(crate) fn background(&mut self) -> Option<&mut dyn BackgroundOps> {
         self.keyspace.engine_mut().background_mut()
     }
 
     pub(crate) fn has_space(&self) -> bool {
-        self.keyspace.engine().background().is_none_or(Background::has_space)
+        self.keyspace.engine().background().is_none_or(BackgroundOps::has_space)
     }
 
     /// Asks the engine to make everything applied so far durable.

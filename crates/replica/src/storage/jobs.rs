@@ -10,7 +10,7 @@ use crate::storage::snapshots::file::RestoredState;
 use crate::storage::snapshots::receiving::landing::ReceiveError;
 use crate::storage::snapshots::source::{PieceReadError, SnapshotPiece};
 
-pub(crate) enum StorageJob {
+pub(crate) enum StorageJobResult {
     Made(SnapshotMetadata, Result<u64, SnapshotError>),
     Piece {
         transfer: u64,

@@ -19,14 +19,14 @@ use quorate_consensus::log::{LogEntry, LogError};
 use quorate_consensus::peers::LinkKind;
 use quorate_engine::EngineError;
 use quorate_env::Mono;
-use quorate_keyspace::snapshot::Export;
+use quorate_keyspace::snapshot::SnapshotExporter;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
 use crate::context::scrub_time::day_ends;
 use crate::encoding::frames::Frame;
-use crate::storage::jobs::StorageJob;
+use crate::storage::jobs::StorageJobResult;
 use crate::storage::snapshots::PersistenceMode;
 
 /// How long a member keeps sending the hash from its last scrub, so that slower members can compare
@@ -39,7 +39,7 @@ const STEP_BYTES: usize = 1024 * 1024;
 /// An incremental pass that hashes all records in a keyspace view.
 pub(crate) struct KeyspaceHashScan {
     index: Index,
-    export: Export,
+    export: SnapshotExporter,
     hash: Xxh3Default,
     piece: Vec<u8>,
 }
@@ -100,7 +100,7 @@ impl Scrubber {
         }
         self.stage = ScrubStage::Content(Some(Box::new(KeyspaceHashScan {
             index: on.applied(),
-            export: Export::new(keyspace.view()),
+            export: SnapshotExporter::new(keyspace.view()),
             hash: Xxh3Default::new(),
             piece: Vec::with_capacity(STEP_BYTES),
         })));
@@ -128,7 +128,7 @@ impl Scrubber {
                 let Some(mut walk) = walk.take() else { return };
                 let step = move || {
                     let more = walk.step();
-                    StorageJob::ContentScrubbed(walk, more)
+                    StorageJobResult::ContentScrubbed(walk, more)
                 };
                 on.jobs.run(&*on.lanes.scrub, step);
             }
@@ -144,7 +144,7 @@ impl Scrubber {
                     return self.scrub_over(on, durability);
                 };
                 *reading = true;
-                let read = move || StorageJob::LogScrubbed(reader.read());
+                let read = move || StorageJobResult::LogScrubbed(reader.read());
                 on.jobs.run(&*on.lanes.scrub, read);
             }
             ScrubStage::Log { .. } | ScrubStage::Idle => {}

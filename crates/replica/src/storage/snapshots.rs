@@ -21,7 +21,7 @@ use quorate_engine::Engine;
 use self::file::write;
 use self::source::{SnapshotSource, StreamingEncoder};
 use crate::commands::apply::queue::ApplyQueue;
-use crate::context::disk_share::StateDiskSpace;
+use crate::context::disk_share::StateSpaceEstimate;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
 use crate::storage::snapshots::flushes::FlushScheduler;
@@ -111,8 +111,8 @@ impl PersistenceMode {
 
     pub(crate) fn divide_volume(&self, on: &mut ReplicaContext) {
         on.divide_volume(|stats, volume, log_min| match self {
-            Self::Files(files) => StateDiskSpace::in_files(stats, files.bytes, log_min),
-            Self::Engine(_) => StateDiskSpace::in_engine(stats, volume, log_min),
+            Self::Files(files) => StateSpaceEstimate::in_files(stats, files.bytes, log_min),
+            Self::Engine(_) => StateSpaceEstimate::in_engine(stats, volume, log_min),
         });
     }
 

@@ -1,7 +1,7 @@
 //! Implements CONFIG, which reads and changes both per-node and cluster-wide settings.
 
 use bytes::Bytes;
-use quorate_api::audit::{Category, OpenRecord, Outcome, Record};
+use quorate_api::audit::{Category, Outcome, PendingRecord, Record};
 use quorate_api::settings::{ALL, find_by_redis_name};
 use quorate_api::status::Role;
 use quorate_api::{Args, CommandId, EvictionSettings, KeyEvents, OwnedArgs, Reply, Spec, command};
@@ -99,7 +99,7 @@ impl Session {
     fn submit_setting(
         &mut self,
         of: CommandStatsIndex,
-        record: OpenRecord,
+        record: PendingRecord,
         spec: &'static Spec,
         args: &OwnedArgs,
     ) {
@@ -132,7 +132,7 @@ impl Session {
 
     /// Opens the audit record for a CONFIG SET. The record includes the values, because no
     /// changeable setting is a secret.
-    fn begin_record(&self, pairs: &[NameValuePair]) -> Result<OpenRecord, Reply> {
+    fn begin_record(&self, pairs: &[NameValuePair]) -> Result<PendingRecord, Reply> {
         let record = self.server.audit.begin(|| {
             let changes = pairs.iter().map(|(name, value)| format!("{name}={value}"));
             Record::new(Category::Settings, "config|set")
@@ -194,7 +194,7 @@ impl Session {
 
     /// Changes this node's own settings, all or nothing. Every value is validated first, because
     /// some changes cannot be undone: a shorter slow log, for example, drops entries.
-    fn set_all(&self, pairs: &[NameValuePair]) -> Result<OpenRecord, Reply> {
+    fn set_all(&self, pairs: &[NameValuePair]) -> Result<PendingRecord, Reply> {
         let record = self.begin_record(pairs)?;
         let mut changes = Vec::new();
         for (name, value) in pairs {

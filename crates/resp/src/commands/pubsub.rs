@@ -15,7 +15,7 @@ use crate::calls::CommandStatsIndex;
 use crate::commands::help;
 use crate::encode::{self, Protocol};
 use crate::error;
-use crate::failover::Partition;
+use crate::failover::PartitionState;
 use crate::replies::CommandKind;
 use crate::session::{DispatchResult, Session, TURN_COPIES_MAX};
 use crate::subscribing::SubscriptionAction;
@@ -149,7 +149,7 @@ impl Session {
         let is_for_worker = self.node.is_for_worker();
         self.profile.published_for_worker.set(is_for_worker);
         if !is_for_worker {
-            self.server.disconnect_at(Partition::Isolated, &self.profile);
+            self.server.disconnect_at(PartitionState::Isolated, &self.profile);
         }
         let copies = match &told {
             PubSubReply::Now(Ok(Reply::Int(receivers))) => {

@@ -143,7 +143,7 @@ impl ChangeCounts {
 }
 
 /// Runs one save at a time.
-pub(crate) struct Saver {
+pub(crate) struct RdbSaver {
     store: StoreDumpFn,
     target: Target,
     pub(crate) status: Cell<SaveStatus>,
@@ -155,7 +155,7 @@ pub(crate) struct Saver {
     pub(super) has_shutdown_saved: Cell<Option<bool>>,
 }
 
-impl Saver {
+impl RdbSaver {
     /// Writes the RDB stream `export` to the files, and returns the log index of the exported
     /// state.
     async fn store(&self, export: BackupFuture) -> Result<u64, String> {
@@ -217,7 +217,7 @@ impl PerThreadServer {
         let SaveOptions { store, target, saved_ms, rules, is_append_only, mut settings } = options;
         let saved_ms = saved_ms.unwrap_or(self.started_ms);
         let initial_rules = rules.to_string();
-        let saver = Rc::new(Saver {
+        let saver = Rc::new(RdbSaver {
             store,
             target,
             status: Cell::new(SaveStatus { saved_ms, is_append_only, ..SaveStatus::default() }),
@@ -248,7 +248,7 @@ impl PerThreadServer {
     }
 
     /// Saves whenever a rule requires that, until the shutdown begins.
-    async fn save_by_rules(self: Rc<Self>, saver: Rc<Saver>) {
+    async fn save_by_rules(self: Rc<Self>, saver: Rc<RdbSaver>) {
         let clock = &self.env.clock;
         while !self.is_draining() {
             if let Some(changes) = saver.changes_due(clock.now())
@@ -276,7 +276,7 @@ impl PerThreadServer {
     /// Starts a save, and returns the future that completes it. No other save may be running.
     pub(super) fn begin_save(
         &self,
-        saver: Rc<Saver>,
+        saver: Rc<RdbSaver>,
         consistency: Consistency,
     ) -> impl Future<Output = Result<u64, String>> + use<> {
         saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
@@ -326,7 +326,7 @@ impl Session {
         DispatchResult::Done
     }
 
-    fn save(&mut self, spec: &Spec, saver: Rc<Saver>) {
+    fn save(&mut self, spec: &Spec, saver: Rc<RdbSaver>) {
         let record = || Record::new(Category::Backup, "save").by(self.profile.actor());
         let record = match self.server.audit.begin(record) {
             Ok(record) => record,

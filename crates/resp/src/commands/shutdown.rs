@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::{Args, Consistency, Reply};
 
-use super::save::Saver;
+use super::save::RdbSaver;
 use crate::server::PerThreadServer;
 use crate::session::Session;
 use crate::words::is;
@@ -74,7 +74,7 @@ impl PerThreadServer {
     }
 
     /// Waits for a running save, whose state may be old, and then saves. Returns true on success.
-    async fn save_next(&self, saver: &Rc<Saver>) -> bool {
+    async fn save_next(&self, saver: &Rc<RdbSaver>) -> bool {
         while saver.status.get().is_running {
             self.env.clock.sleep(POLL_PAUSE).await;
         }
@@ -100,7 +100,7 @@ impl PerThreadServer {
 impl Session {
     /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]. On success, the connection closes without a
     /// reply.
-    pub(super) fn shutdown(&mut self, args: Args<'_>, saver: Rc<Saver>) {
+    pub(super) fn shutdown(&mut self, args: Args<'_>, saver: Rc<RdbSaver>) {
         let options = match ShutdownOptions::parse(args) {
             Ok(options) => options,
             Err(reply) => return self.reply(reply),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_api::buffers::Consumer;
+use quorate_api::buffers::SharedBufferKind;
 use quorate_api::slot::slot;
 use quorate_api::{
     Answer, Args, Call, CommandId, Consistency, OwnedCall, Reply, Spec, Transaction, Watch, command,
@@ -65,7 +65,7 @@ impl Session {
             None => Ok(()),
         };
         if let Err(reply) = queued {
-            self.server.shared.pool.account_of(Consumer::LargeRequests).note_refusal();
+            self.server.shared.pool.account_of(SharedBufferKind::LargeRequests).note_refusal();
             return self.refuse(spec, of, Ok(reply));
         }
         self.measure_transaction();

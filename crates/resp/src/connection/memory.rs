@@ -3,7 +3,7 @@
 
 use std::task::{Context, Poll, ready};
 
-use quorate_api::buffers::{FreedBy, Pool, reservation};
+use quorate_api::buffers::{Pool, ReleaseCondition, reservation};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 
 use super::{Connection, PollBudget, TURN_BYTES_MAX};
@@ -189,11 +189,11 @@ impl Connection {
         let awaits_node = !replies.all_answered() && !replies.is_output_full();
         let awaits_reading = replies.unsent_bytes() > 0 && !awaits_node;
         account.set_awaited(if awaits_reading {
-            FreedBy::Reading
+            ReleaseCondition::Reading
         } else if awaits_input || self.session.waits_for_element() {
-            FreedBy::Sending
+            ReleaseCondition::Sending
         } else {
-            FreedBy::Node
+            ReleaseCondition::Node
         });
         ready!(account.poll_evicted(cx));
         tracing::warn!(

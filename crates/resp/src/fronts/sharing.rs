@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_api::acl::Users;
 
 use crate::commands::pause::state::ClientPause;
-use crate::failover::Partition;
+use crate::failover::PartitionState;
 use crate::server::{PerThreadServer, ThreadRole};
 
 /// The main thread's state that also governs the connections on connection threads.
@@ -19,7 +19,7 @@ pub(crate) struct MainThreadSnapshot {
     users_version: u64,
     pause: Option<ClientPause>,
     is_draining: bool,
-    partition: Partition,
+    partition: PartitionState,
     /// The number of times that CONFIG RESETSTAT has run.
     resets: u64,
 }

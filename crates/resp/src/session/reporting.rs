@@ -2,7 +2,7 @@
 //! record for a flush whose outcome is unknown.
 
 use bytes::Bytes;
-use quorate_api::acl::{Denied, MissingPermission};
+use quorate_api::acl::{AclDenial, MissingPermission};
 use quorate_api::audit::{Actor, Category, Outcome, Record};
 use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, Error, ReplyError, Spec, command};
@@ -43,16 +43,16 @@ impl Session {
     }
 
     /// Records a command that the user's permissions deny, in ACL LOG and the audit log.
-    pub(crate) fn note_denied(&self, denied: Denied, spec: &Spec, args: Args<'_>) {
+    pub(crate) fn note_denied(&self, denied: AclDenial, spec: &Spec, args: Args<'_>) {
         let record = Record::of_denial(denied, spec, args);
         let row = match denied {
-            Denied::Command => Some((DenialReason::Command, record.action.as_bytes())),
-            Denied::Key(at) => Some((DenialReason::Key, args.at(at))),
-            Denied::Channel(at) => Some((DenialReason::Channel, args.at(at))),
-            Denied::AllData => Some((DenialReason::Key, &b"*"[..])),
+            AclDenial::Command => Some((DenialReason::Command, record.action.as_bytes())),
+            AclDenial::Key(at) => Some((DenialReason::Key, args.at(at))),
+            AclDenial::Channel(at) => Some((DenialReason::Channel, args.at(at))),
+            AclDenial::AllData => Some((DenialReason::Key, &b"*"[..])),
             // Redis treats a denied SORT with BY or GET as a wrong option, and omits it from ACL
             // LOG.
-            Denied::AllKeys(_) => None,
+            AclDenial::AllKeys(_) => None,
         };
         if let Some((reason, object)) = row {
             let denial = self.denial(reason, self.context(), object, &self.access.name());

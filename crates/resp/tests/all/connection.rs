@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, DEFAULT_USER, StoredUser, User, Users};
-use quorate_api::buffers::{Consumer, Pool};
+use quorate_api::buffers::{Pool, SharedBufferKind};
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, REFUSED_BYTES_MAX,
     UNREAD_BYTES_EASY, UNREAD_BYTES_MAX, UNREAD_PAUSE_MS_MAX, UNREAD_STALL_MS_MAX, VALUE_BYTES_MAX,
@@ -396,7 +396,7 @@ fn a_transaction_above_half_of_the_buffer_pool_is_refused_and_the_refusal_record
     assert_eq!(world.send(link, &big), b"+QUEUED\r\n");
     assert_eq!(world.send(link, &big), b"+QUEUED\r\n");
     assert!(world.send(link, &big).starts_with(b"-ERR a transaction can have at most"));
-    assert_eq!(buffers.take_refusals(), [Consumer::LargeRequests]);
+    assert_eq!(buffers.take_refusals(), [SharedBufferKind::LargeRequests]);
     assert!(world.send(link, b"EXEC\r\n").starts_with(b"-EXECABORT"));
     assert_eq!(world.send(link, b"PING\r\n"), b"+PONG\r\n");
 }

@@ -10,13 +10,13 @@ use quorate_script::{
 
 use crate::support::{MockHost, show};
 
-struct Node {
+struct TestNode {
     lua: Interpreter,
     compiled: CompiledLibraries,
     keys: MockHost,
 }
 
-impl Node {
+impl TestNode {
     fn new() -> Self {
         let (compiled, keys) = Default::default();
         Self { lua: Interpreter::new(Limits::default()), compiled, keys }
@@ -53,7 +53,7 @@ impl Node {
 
 #[test]
 fn a_function_call_does_not_see_library_state_changed_by_earlier_calls() {
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     for (top, body) in [
         ("local n = 0", "n = n + 1 return n"),
         ("local t = {}", "t[#t + 1] = 0 return #t"),
@@ -74,13 +74,13 @@ fn a_call_into_a_large_library_is_about_as_much_work_as_a_script() {
     let others: String = (0..30)
         .map(|n| format!("redis.register_function('g{n}', function() {long} end)\n"))
         .collect();
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     let library = node.load(&format!(
         "local M = {{}} function M.text() return 'a' end {others}
          redis.register_function('f', function() {BODY} end)"
     ));
     let function = node.work(|node| assert_eq!(node.call(&library), "5050"));
-    let script = Node::new().work(|node| {
+    let script = TestNode::new().work(|node| {
         node.lua.run(BODY.as_bytes(), &["key".into()], &["arg".into()], &mut node.keys).unwrap();
     });
     assert!(function < 2 * script, "{function} against {script}");
@@ -88,10 +88,10 @@ fn a_call_into_a_large_library_is_about_as_much_work_as_a_script() {
 
 #[test]
 fn a_vm_needs_the_source_of_a_library_only_if_no_other_vm_has_compiled_it() {
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     let library = node.load("redis.register_function('f', function() return 1 end)");
-    assert_eq!(Node { compiled: node.compiled, ..Node::new() }.call(&library), "1");
-    let mut restarted = Node::new();
+    assert_eq!(TestNode { compiled: node.compiled, ..TestNode::new() }.call(&library), "1");
+    let mut restarted = TestNode::new();
     assert_eq!(restarted.try_call(&library), Err(StopReason::Cold));
     let callee = FunctionRef { name: b"f", sha: &library.sha, compiled: &restarted.compiled };
     let code = || Ok(library.code.clone());
@@ -104,7 +104,7 @@ fn a_vm_needs_the_source_of_a_library_only_if_no_other_vm_has_compiled_it() {
 fn loading_a_library_that_loops_forever_times_out_and_leaves_the_vm_usable() {
     // The long string makes each instruction count as much work.
     const ENDLESS: &str = "local text = ('x'):rep(1e5) while true do end";
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     let library = node.load("redis.register_function('f', function() return type(math) end)");
     let error = node.try_load(ENDLESS).unwrap().unwrap_err();
     assert_eq!(error.message, "Error registering functions: ERR FUNCTION LOAD timeout");
@@ -122,7 +122,7 @@ fn loading_a_library_that_loops_forever_times_out_and_leaves_the_vm_usable() {
 
 #[test]
 fn each_function_description_counts_towards_the_library_size_even_if_shared() {
-    let error = Node::new().try_load(
+    let error = TestNode::new().try_load(
         "local text = ('x'):rep(1e6)
          for n = 1, 1e4 do
            redis.register_function{function_name = n, callback = redis.log, description = text}
@@ -133,7 +133,7 @@ fn each_function_description_counts_towards_the_library_size_even_if_shared() {
 
 #[test]
 fn top_level_library_code_logs_once_at_load_and_not_at_each_function_call() {
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     let library = node.load(
         "local log, calls = redis.log, 0
          log(redis.LOG_NOTICE, 'loaded')
@@ -146,7 +146,7 @@ fn top_level_library_code_logs_once_at_load_and_not_at_each_function_call() {
 
 #[test]
 fn a_library_and_its_function_may_return_many_values() {
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     let many = "local function many() return 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, \
                 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0 end";
     let library = node.load(&format!("{many} redis.register_function('f', many) return many()"));

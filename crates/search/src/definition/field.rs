@@ -18,7 +18,7 @@ pub struct Field {
     /// The type, with its specific options.
     pub kind: FieldKind,
     /// How SORTBY compares the field's strings.
-    pub sortable: Sortable,
+    pub sortable: SortableMode,
     /// INDEXEMPTY: queries can search for the empty string.
     pub index_empty: bool,
     /// INDEXMISSING: queries can use `ismissing`.
@@ -49,7 +49,7 @@ pub enum FieldKind {
 
 /// The effect of SORTABLE. SORTBY also accepts fields without that option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sortable {
+pub enum SortableMode {
     /// The field is not declared SORTABLE. Strings sort by their bytes.
     No,
     /// Strings sort by their folded form.
@@ -72,7 +72,7 @@ impl Field {
             identifier: identifier.to_vec(),
             name: name.to_vec(),
             kind: parse_kind(name, storage, arguments)?,
-            sortable: Sortable::No,
+            sortable: SortableMode::No,
             index_empty: false,
             index_missing: false,
             no_index: false,
@@ -84,8 +84,8 @@ impl Field {
             FieldKind::Text { .. } => true,
             FieldKind::Numeric | FieldKind::Vector(_) => false,
         };
-        if field.sortable == Sortable::Normalized && !can_normalize {
-            field.sortable = Sortable::Unnormalized;
+        if field.sortable == SortableMode::Normalized && !can_normalize {
+            field.sortable = SortableMode::Unnormalized;
         }
         Ok(field)
     }
@@ -121,9 +121,9 @@ impl Field {
             _ if arguments.accept("NOINDEX") => self.no_index = true,
             _ if arguments.accept("SORTABLE") => {
                 if arguments.accept("UNF") || storage == KeyType::Json {
-                    self.sortable = Sortable::Unnormalized;
+                    self.sortable = SortableMode::Unnormalized;
                 } else {
-                    self.sortable = Sortable::Normalized;
+                    self.sortable = SortableMode::Normalized;
                 }
             }
             _ => return Ok(false),

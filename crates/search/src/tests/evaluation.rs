@@ -1,11 +1,13 @@
 //! Tests of matching, distances and work budgets.
 
-use super::{Pairs, Random, SCHEMA, collector, define, hash, matches, parse, run, unlimited};
+use super::{
+    Random, SCHEMA, TestDocument, collector, define, hash, matches, parse, run, unlimited,
+};
 use crate::sketch::{self, QuerySketch};
 use crate::vector::QueryVector;
 use crate::{
-    Algorithm, Document, ElementType, Error, ErrorKind, Field, Interrupt, Metric, SearchRequest,
-    TermFormat, Value, Values, VectorOptions, WorkBudget, terms,
+    Algorithm, Document, ElementType, Error, ErrorKind, Field, Metric, SearchRequest,
+    StopCondition, TermFormat, Value, Values, VectorOptions, WorkBudget, terms,
 };
 
 #[test]
@@ -58,7 +60,8 @@ fn distances_equal_their_definitions_for_every_block_remainder_and_unaligned_inp
 fn an_undefined_distance_is_the_farthest_and_ties_prefer_the_first_key() {
     let definition = define(&SCHEMA.replace("L2", "COSINE")).unwrap();
     let search = parse(&definition, "*=>[KNN 1 @v $v]", "PARAMS 2 v <1> DIALECT 2").unwrap();
-    let documents = [0.0, -1.0, -1.0].map(|number| Pairs(vec![("v", Value::Number(number))]));
+    let documents =
+        [0.0, -1.0, -1.0].map(|number| TestDocument(vec![("v", Value::Number(number))]));
     assert_eq!(run(&search, &documents).rows[0].key, [1]);
 }
 
@@ -88,7 +91,7 @@ fn an_interrupt_stops_the_search_within_one_large_document() {
     let search = parse(&definition, "absent", "").unwrap();
     let text = "word ".repeat(100_000);
     for is_due in [false, true] {
-        let mut work = unlimited().with_interrupt(Some(Interrupt::new(move || is_due)));
+        let mut work = unlimited().with_interrupt(Some(StopCondition::new(move || is_due)));
         let offered = collector(&search).offer(b"key", &hash(&[("t", &text)]), &mut work);
         assert_eq!(offered, if is_due { Err(Error::budget()) } else { Ok(false) });
     }
@@ -145,7 +148,10 @@ fn the_cosine_distance_does_not_depend_on_the_magnitudes() {
         let schema = format!("SCHEMA v VECTOR FLAT 6 TYPE {name} DIM 2 DISTANCE_METRIC COSINE");
         let definition = define(&schema).unwrap();
         let documents = scales.map(|scale| {
-            Pairs(vec![("v", Value::Number(3.0 * scale)), ("v", Value::Number(-4.0 * scale))])
+            TestDocument(vec![
+                ("v", Value::Number(3.0 * scale)),
+                ("v", Value::Number(-4.0 * scale)),
+            ])
         });
         for scale in scales {
             let mut vector = Vec::new();

@@ -1,6 +1,6 @@
 //! Compares results with those recorded from Redis Stack 7.4. `golden.txt` describes its format.
 
-use super::{Pairs, decode, define, parse, run};
+use super::{TestDocument, decode, define, parse, run};
 use crate::{KeyType, Results, Value};
 
 fn value(storage: KeyType, bytes: &[u8]) -> Value<'_> {
@@ -36,7 +36,7 @@ fn differences(section: &str) -> Vec<String> {
     let mut documents = Vec::new();
     for pairs in &decoded {
         let pairs = pairs.iter().map(|(name, bytes)| (*name, value(definition.storage(), bytes)));
-        documents.push(Pairs(pairs.collect()));
+        documents.push(TestDocument(pairs.collect()));
     }
     let mut differences = Vec::new();
     for line in section.lines().filter_map(|line| line.strip_prefix("? ")) {

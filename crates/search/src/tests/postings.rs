@@ -1,6 +1,6 @@
 //! Tests terms and plans, with the scan as the oracle.
 
-use super::{Pairs, Random, SCHEMA, define, hash, parse, run, unlimited};
+use super::{Random, SCHEMA, TestDocument, define, hash, parse, run, unlimited};
 use crate::{Plan, Term, TermFormat, Terms, WORDS_POSITION, sketches, terms, word_terms};
 
 const TAGS: &[&str] = &["red", "RED", "redder", "re", "reé", "é", "É", "éa", "日本", "12"];
@@ -8,7 +8,7 @@ const WORDS: &[&str] =
     &["red", "Reds", "the", "running", "run", "dying", "die", "Été", "été", "ad"];
 const NUMBERS: &[&str] = &["-inf", "-2.5", "-1", "-0", "0", "5e-324", "1", "1e300", "inf"];
 
-fn listed(document: &Pairs<'_>, format: TermFormat) -> Vec<Term> {
+fn listed(document: &TestDocument<'_>, format: TermFormat) -> Vec<Term> {
     let definition = define(SCHEMA).unwrap();
     let Terms::Listed(mut terms) = terms(&definition, document, format, &mut unlimited()).unwrap()
     else {
@@ -125,7 +125,7 @@ fn the_encoding_of_terms_is_fixed() {
     let words = words.map(|bytes| term(WORDS_POSITION, bytes));
     assert_eq!(listed(&document, TermFormat::Six), [tag.as_slice(), &numbers, &words].concat());
 
-    let vector = Pairs(vec![("v", crate::Value::Number(-1.01))]);
+    let vector = TestDocument(vec![("v", crate::Value::Number(-1.01))]);
     let sketches = sketches(&define(SCHEMA).unwrap(), &vector, &mut unlimited()).unwrap();
     assert_eq!(sketches, [(5, vec![0xae, 0x47, 0x81, 0x3f, 0x81, 0xbf, 0, 0])]);
 }

@@ -1,6 +1,6 @@
 //! Tests of scores and of the default order.
 
-use super::{Pairs, SCHEMA, define, hash, parse, run};
+use super::{SCHEMA, TestDocument, define, hash, parse, run};
 use crate::Value;
 
 /// Returns the position and the score of each row, for documents with these texts.
@@ -71,7 +71,7 @@ fn sortby_and_queries_without_positive_words_keep_their_order() {
 fn knn_returns_the_nearest_vector_first_even_with_a_text_filter() {
     let definition = define(SCHEMA).unwrap();
     let documents = [("tea", 3.0), ("tea x y", 1.0), ("tea x", 2.0)].map(|(text, at)| {
-        Pairs(vec![("t", Value::Bytes(text.as_bytes())), ("v", Value::Number(at))])
+        TestDocument(vec![("t", Value::Bytes(text.as_bytes())), ("v", Value::Number(at))])
     });
     let search = parse(&definition, "tea=>[KNN 3 @v $v]", "PARAMS 2 v <0> DIALECT 2").unwrap();
     let rows = run(&search, &documents).rows;

@@ -29,7 +29,7 @@ use quorate_node::shards::{Layout, NO_SHARDS, ShardSplitPhase, SplitDecision, Sp
 use self::capacity::CapacityModel;
 use self::checks::Validator;
 pub(super) use self::sizes::Samples;
-use self::sizes::Sizes;
+use self::sizes::ShardSizes;
 use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
 use super::placement::RejectReason;
@@ -37,7 +37,7 @@ use super::status::describe_layout;
 use super::{OperationKey, ShardHost, leader_balance, quotas};
 use crate::member::REPORT_EVERY;
 
-type Outcome = Result<AdminReply, Error>;
+type AdminResult = Result<AdminReply, Error>;
 
 /// How long an operation waits for status reports: either the first report of a new node or shard,
 /// or a report that shows newly freed capacity.
@@ -54,7 +54,7 @@ pub(crate) async fn execute(
     root: Node,
     machine: Option<ShardHost>,
     order: Order,
-) -> Outcome {
+) -> AdminResult {
     // A dry run plans like the real operation, and then keeps the current layout.
     let is_dry_run = matches!(
         order,
@@ -117,7 +117,7 @@ async fn request_splits(
     env: &Env,
     root: &Node,
     change: impl AsyncFn(&ClusterOverview) -> Result<Result<Layout, String>, Error>,
-) -> Outcome {
+) -> AdminResult {
     await_reports(env, root).await;
     let is_of_space =
         |shortage: &RejectReason| matches!(shortage, RejectReason::Memory | RejectReason::Disk);
@@ -238,7 +238,7 @@ fn with_plan(layout: &Layout, plan: Split, machines: Vec<String>) -> Layout {
 }
 
 /// Cancels the remaining splits, the moves that can be reverted, and the split in progress.
-async fn cancel(machine: &ShardHost) -> Outcome {
+async fn cancel(machine: &ShardHost) -> AdminResult {
     let overview = machine.current_overview().await?;
     let before = &overview.layout;
     let planned_count = before.map.count() + u16::from(before.split.is_some());
@@ -330,7 +330,10 @@ fn monitor_split(machine: &ShardHost, overview: &ClusterOverview, plan: &Split) 
 
 /// Chooses the next shard to split, normally the largest. While the largest shard is moving,
 /// prefers another shard that must be split anyway to reach the target shard count.
-fn next_parent<'a>(overview: &'a ClusterOverview, sizes: &Sizes) -> Option<(ShardId, &'a Slots)> {
+fn next_parent<'a>(
+    overview: &'a ClusterOverview,
+    sizes: &ShardSizes,
+) -> Option<(ShardId, &'a Slots)> {
     let Layout { map, wanted_shards, .. } = &*overview.layout;
     let size = |(shard, slots): &(ShardId, &Slots)| (sizes.get(shard).copied(), slots.count());
     let mut by_size = target::divisible(&overview.layout);
@@ -483,10 +486,13 @@ mod tests {
             let map = ShardMap::even(4).into();
             let moves = moving.iter().map(begun).collect();
             let layout = Layout { map, wanted_shards, moves, ..Layout::default() }.into();
-            next_parent(&ClusterOverview { layout, ..ClusterOverview::default() }, &Sizes::new())
-                .unwrap()
-                .0
-                .0
+            next_parent(
+                &ClusterOverview { layout, ..ClusterOverview::default() },
+                &ShardSizes::new(),
+            )
+            .unwrap()
+            .0
+            .0
         };
         assert_eq!([parent(8, &[]), parent(8, &[1, 2]), parent(8, &[1, 2, 3, 4])], [1, 3, 1]);
         assert_eq!(parent(6, &[1, 2]), 1, "shard 3 would never be split");

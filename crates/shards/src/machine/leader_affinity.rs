@@ -45,7 +45,7 @@ impl Threshold {
 
 /// The numbers of consecutive samples in which `node` has met [`KEEP`] and [`TRANSFER`].
 #[derive(Default)]
-struct Streak {
+struct SampleStreak {
     node: u64,
     keep: u64,
     transfer: u64,
@@ -57,7 +57,7 @@ pub(super) struct AffinityTracker {
     sampled_at: Mono,
     /// The cumulative write count of each node at `sampled_at`.
     counts: BTreeMap<u64, u64>,
-    streak: Streak,
+    streak: SampleStreak,
     client_node: Option<u64>,
     expires_at: Mono,
     last_leader: u64,
@@ -92,11 +92,11 @@ impl AffinityTracker {
         let total: u64 = recent.clone().map(|(writes, _)| writes).sum();
         let (writes, node) = recent.max().unwrap_or_default();
         if !KEEP.is_met(writes, total) {
-            self.streak = Streak::default();
+            self.streak = SampleStreak::default();
             return;
         }
         if node != self.streak.node {
-            self.streak = Streak { node, ..Streak::default() };
+            self.streak = SampleStreak { node, ..SampleStreak::default() };
         }
         let streak = &mut self.streak;
         streak.keep += 1;

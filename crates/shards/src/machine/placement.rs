@@ -133,9 +133,9 @@ impl Load {
 }
 
 /// One change to the placement: the shard, the voter to remove, and the voter to add.
-type Step = (ShardId, Option<String>, Option<String>);
+type PlacementChange = (ShardId, Option<String>, Option<String>);
 
-fn step(shard: ShardId, from: Option<&str>, to: Option<&str>) -> Step {
+fn step(shard: ShardId, from: Option<&str>, to: Option<&str>) -> PlacementChange {
     (shard, from.map(str::to_owned), to.map(str::to_owned))
 }
 
@@ -390,7 +390,7 @@ impl Cluster {
         }
     }
 
-    fn apply_step(&mut self, (id, from, to): Step) {
+    fn apply_step(&mut self, (id, from, to): PlacementChange) {
         if let Some(shard) = self.shards.get_mut(&id) {
             assert!(from.iter().all(|name| shard.has_voter(name)), "the source must be a voter");
             assert!(!to.iter().any(|name| shard.has_voter(name)), "a node must not vote twice");
@@ -417,7 +417,7 @@ impl Cluster {
         is_valid
     }
 
-    fn next_repair(&self, id: ShardId) -> Option<Step> {
+    fn next_repair(&self, id: ShardId) -> Option<PlacementChange> {
         let shard = self.shards.get(&id)?;
         let voters = || shard.voters.iter().filter_map(|voter| self.hosts.get_key_value(voter));
         if shard.voters.len() > self.voters {
@@ -462,7 +462,7 @@ impl Cluster {
     }
 
     /// Finds a step that improves the distribution of a shard's voters over zones.
-    fn next_zone_step(&self) -> Option<Step> {
+    fn next_zone_step(&self) -> Option<PlacementChange> {
         let base_weight = self.base_weight();
         self.movable().find_map(|(id, shard)| {
             let current_cost = self.zone_cost(shard, None, None);
@@ -487,7 +487,7 @@ impl Cluster {
     /// Finds a step that moves a replica from the most loaded possible node to the least loaded
     /// one. The nodes' weights must differ by at least 1.5 times the shard's weight, or small
     /// changes in size would move shards back and forth.
-    fn next_load_step(&self) -> Option<Step> {
+    fn next_load_step(&self) -> Option<PlacementChange> {
         let base_weight = self.base_weight();
         let eligible =
             self.hosts.iter().filter(|(_, host)| host.eligibility == Eligibility::Eligible);

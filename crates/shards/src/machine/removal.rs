@@ -21,7 +21,7 @@ use crate::member::REPORT_EVERY;
 /// transfer its leadership first.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Outcome = Result<AdminReply, Error>;
+type AdminResult = Result<AdminReply, Error>;
 
 /// Removes the node `member` gracefully. With [`QuorumCheck::Force`], falls back to removing the
 /// node directly from the root group if the graceful removal fails.
@@ -29,7 +29,7 @@ pub(super) async fn remove(
     machine: ShardHost,
     member: String,
     quorum_check: QuorumCheck,
-) -> Outcome {
+) -> AdminResult {
     let outcome = remove_gracefully(&machine, &member).await;
     let has_failed = matches!(outcome, Ok(AdminReply::Refused(_)) | Err(Error::NotApplied { .. }));
     let overview = machine.overview();
@@ -40,7 +40,7 @@ pub(super) async fn remove(
     outcome
 }
 
-async fn remove_gracefully(machine: &ShardHost, member: &str) -> Outcome {
+async fn remove_gracefully(machine: &ShardHost, member: &str) -> AdminResult {
     let clock = &machine.0.env.clock;
     let quorum_check = QuorumCheck::KeepMajority;
     let leave = || {
@@ -80,7 +80,7 @@ async fn remove_gracefully(machine: &ShardHost, member: &str) -> Outcome {
 
 /// Marks the node `member` as leaving, and waits for the root group's leader to move the node's
 /// replicas away and remove the node.
-async fn decommission(machine: &ShardHost, member: &str) -> Outcome {
+async fn decommission(machine: &ShardHost, member: &str) -> AdminResult {
     let mark_leaving = |overview: &ClusterOverview| {
         let mut next = Layout::clone(&overview.layout);
         if let Some(row) =
@@ -136,7 +136,7 @@ pub(super) async fn demote(
     machine: ShardHost,
     member: String,
     quorum_check: QuorumCheck,
-) -> Outcome {
+) -> AdminResult {
     let overview = machine.overview();
     let check = |name| {
         check_replacement_capacity(&overview, name)
@@ -154,7 +154,7 @@ pub(super) async fn demote(
 
 /// Promotes the node `member` to a voter. If the node's replicas are being moved away for a
 /// removal, cancels the removal instead.
-pub(super) async fn promote(machine: ShardHost, member: String) -> Outcome {
+pub(super) async fn promote(machine: ShardHost, member: String) -> AdminResult {
     let overview = machine.overview();
     let Some(row) =
         overview.machine(&member).filter(|node| overview.layout.leaving.contains(&node.node))

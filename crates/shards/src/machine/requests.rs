@@ -50,18 +50,18 @@ pub(crate) enum ShardRequest {
 }
 
 /// One item of a response stream: a chunk of bytes, `None` at the end of the stream, or an error.
-type Item = Result<Option<Bytes>, Error>;
+type ChunkResult = Result<Option<Bytes>, Error>;
 
 /// The receiving end of a shard's response stream. Dropping it cancels the request on the member.
 #[derive(Debug)]
 pub(crate) struct ChunkReceiver {
-    items: mpsc::Receiver<Item>,
+    items: mpsc::Receiver<ChunkResult>,
     resume: Option<oneshot::Sender<()>>,
 }
 
 /// The sending end of a response stream, to which the shard member writes.
 pub(super) struct ChunkSender {
-    items: mpsc::Sender<Item>,
+    items: mpsc::Sender<ChunkResult>,
     resume: oneshot::Receiver<()>,
 }
 
@@ -75,7 +75,7 @@ fn stopped() -> Error {
 
 impl ChunkReceiver {
     /// Returns the next chunk of the response, or `None` at the end. This method is cancel safe.
-    pub(crate) async fn next(&mut self) -> Item {
+    pub(crate) async fn next(&mut self) -> ChunkResult {
         self.items.recv().await.unwrap_or_else(|| Err(stopped()))
     }
 
@@ -226,7 +226,7 @@ impl ShardHost {
 /// forwards the `resume` signal to the remote member.
 async fn receive_response(
     mut connection: Connection,
-    sender: &mpsc::Sender<Item>,
+    sender: &mpsc::Sender<ChunkResult>,
     resume: oneshot::Receiver<()>,
 ) {
     let mut resume = Some(resume);

@@ -17,14 +17,14 @@ const RESTARTS_MAX: u64 = 3;
 
 /// Identifies one transfer of a shard's data to a target node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Transfer {
+struct TransferKey {
     /// The version of the layout that started the operation.
     version: u64,
     shard: ShardId,
     target: String,
 }
 
-/// The most recently reported progress of a [`Transfer`].
+/// The most recently reported progress of a [`TransferKey`].
 #[derive(Clone, Copy, Debug)]
 struct ProgressSample {
     /// How far the target node lags behind the log: in entries for a move, and in bytes for a
@@ -69,7 +69,7 @@ impl ProgressSample {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Watchdog(BTreeMap<Transfer, ProgressSample>);
+pub(super) struct Watchdog(BTreeMap<TransferKey, ProgressSample>);
 
 impl Watchdog {
     /// Samples the progress of all data transfers. Returns a message for the operator if a transfer
@@ -92,7 +92,7 @@ impl Watchdog {
             }
             self.0.insert(transfer, sample);
         }
-        let (Transfer { shard, target, .. }, _) =
+        let (TransferKey { shard, target, .. }, _) =
             self.0.iter().find(|(_, sample)| now.since(sample.progressed_at) >= BLOCKED_AFTER)?;
         Some(format!(
             "the copy of shard {shard} to {target} has made no progress for {}; check the log, the \
@@ -103,7 +103,7 @@ impl Watchdog {
 }
 
 /// Returns the data transfers in progress, each with its target's replication lag if that is known.
-fn transfers(overview: &ClusterOverview) -> Vec<(Transfer, Option<u64>)> {
+fn transfers(overview: &ClusterOverview) -> Vec<(TransferKey, Option<u64>)> {
     let mut all = Vec::new();
     for begun in overview.layout.moves.iter().filter(|it| it.has_begun()) {
         let Some(target) = begun.to.clone() else { continue };
@@ -111,14 +111,14 @@ fn transfers(overview: &ClusterOverview) -> Vec<(Transfer, Option<u64>)> {
         // Count a pending promotion as one entry of lag, so that the watchdog also detects a
         // learner that has caught up but is never promoted.
         let lag = row.filter(|row| row.matched > 0).map(|row| row.lag + u64::from(!row.voter));
-        all.push((Transfer { version: begun.begun_in, shard: begun.shard, target }, lag));
+        all.push((TransferKey { version: begun.begun_in, shard: begun.shard, target }, lag));
     }
     if let Some((plan, progress)) =
         overview.layout.split.as_ref().zip(overview.table.progress.as_ref())
         && plan.number == progress.number
     {
         for (target, missing) in progress.learners.iter().cloned() {
-            all.push((Transfer { version: plan.number, shard: plan.child, target }, missing));
+            all.push((TransferKey { version: plan.number, shard: plan.child, target }, missing));
         }
     }
     all

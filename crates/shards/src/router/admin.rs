@@ -11,14 +11,14 @@ use quorate_env::Env;
 
 use crate::ShardHost;
 
-type Outcome = Result<AdminReply, Error>;
+type AdminResult = Result<AdminReply, Error>;
 
 /// The maximum duration of one `WAIT` request to a shard. A longer wait is divided into several
 /// requests, so that it does not monopolize one of the node's limited connections.
 const WAIT_STEP: Duration = Duration::from_secs(1);
 
 /// Runs `requests` concurrently, and returns their results in order of completion.
-async fn join_all(mut requests: Vec<AdminFuture>) -> Vec<Outcome> {
+async fn join_all(mut requests: Vec<AdminFuture>) -> Vec<AdminResult> {
     let mut outcomes = Vec::new();
     poll_fn(|cx| {
         requests.retain_mut(|request| match request.as_mut().poll(cx) {
@@ -124,7 +124,7 @@ pub(super) fn kill_script(machine: &ShardHost) -> AdminFuture {
             async move { machine.ask_shard(shard, AdminRequest::KillScript).await },
         ));
     }
-    let rank = |outcome: &Outcome| (*outcome != Ok(AdminReply::Done), outcome.is_ok());
+    let rank = |outcome: &AdminResult| (*outcome != Ok(AdminReply::Done), outcome.is_ok());
     Box::pin(async move {
         join_all(requests).await.into_iter().min_by_key(rank).expect("the root has answered")
     })

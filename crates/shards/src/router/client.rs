@@ -24,7 +24,7 @@ use super::planted::misroute;
 use super::read_pipeline::ReadPipeline;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::submission::{ClientRequest, RequestKind, RequestParts};
-use super::tracker::Tracking;
+use super::tracker::TrackingSettings;
 use super::upstream_sessions::{RequestPartId, UpstreamSession, UpstreamSessions};
 use super::write_rounds::Epoch;
 
@@ -37,7 +37,7 @@ pub(super) struct Client {
     /// The sequence number of the submission at the front of `queue`.
     pub(super) first_sequence: u64,
     pub(super) backlog: Backlog,
-    pub(super) tracking: Option<Box<Tracking>>,
+    pub(super) tracking: Option<Box<TrackingSettings>>,
     /// The keys that the client's next request reads, to be tracked for client-side caching.
     pub(super) tracked: Option<Box<OwnedArgs>>,
     /// Set while this client counts as a participant of a write round (group commit), until its

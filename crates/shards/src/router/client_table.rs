@@ -10,7 +10,7 @@ use quorate_api::shards::ShardId;
 
 use super::backlog::QueueState;
 use super::client::{Client, discard};
-use super::exchange::{Batch, BoxedRequest, Event, Exchange, Request, SessionId, WaitState};
+use super::exchange::{Batch, BoxedRequest, Event, RelayChannel, Request, SessionId, WaitState};
 use super::layout::Layout;
 use super::planted::forget_new_namespace;
 use super::routes::{Routes, Upstream, UpstreamId};
@@ -184,7 +184,7 @@ impl ClientTable {
     pub(super) fn add_upstream(
         &mut self,
         shard: ShardId,
-        exchange: Arc<Exchange>,
+        exchange: Arc<RelayChannel>,
         is_local: bool,
     ) -> UpstreamId {
         self.retire_upstream(shard);

@@ -166,7 +166,7 @@ pub(super) enum Event {
 /// A two-way channel between the router and the relay task on a shard member's thread. Each side
 /// locks the channel about twice per event loop iteration.
 #[derive(Debug)]
-pub(super) struct Exchange {
+pub(super) struct RelayChannel {
     state: Mutex<State>,
     /// The estimated size of the request batches that the member has not processed yet.
     pub(super) queued_bytes: AtomicUsize,
@@ -208,7 +208,7 @@ pub(super) struct State {
     pub(super) router_waker: Option<Waker>,
 }
 
-impl Exchange {
+impl RelayChannel {
     pub(super) fn new(unread_bytes: Account) -> Self {
         Self {
             state: Mutex::default(),
@@ -270,7 +270,7 @@ impl Exchange {
 
 /// Wakes the task that forwards requests to a remote member. That task holds only a weak reference
 /// to the exchange, and exits when it finds that the router has dropped the exchange.
-impl Drop for Exchange {
+impl Drop for RelayChannel {
     fn drop(&mut self) {
         self.update_and_wake(|state| state.relay_waker.take());
     }
@@ -280,7 +280,7 @@ impl Drop for Exchange {
 #[derive(Default)]
 pub(super) struct PendingExchanges {
     /// Each exchange, with its shard if the member is local.
-    pub(super) exchanges: Vec<(Option<ShardId>, Arc<Exchange>)>,
+    pub(super) exchanges: Vec<(Option<ShardId>, Arc<RelayChannel>)>,
 }
 
 impl PendingExchanges {
@@ -325,8 +325,8 @@ pub(super) struct SessionWaker {
     index: usize,
     /// A weak reference, because events queued in the exchange refer to this signal. A strong
     /// reference would form a cycle, and leak an exchange that closes with queued events.
-    exchange: Weak<Exchange>,
-    /// The count of unread bytes across all sessions, shared with [`Exchange::unread_bytes`].
+    exchange: Weak<RelayChannel>,
+    /// The count of unread bytes across all sessions, shared with [`RelayChannel::unread_bytes`].
     node_unread_bytes: Account,
     unread_bytes: AtomicUsize,
     /// The relay has stopped sending to this session, and must be woken when the client reads.
@@ -334,7 +334,7 @@ pub(super) struct SessionWaker {
 }
 
 impl SessionWaker {
-    pub(super) fn new(exchange: &Arc<Exchange>, index: usize) -> Arc<Self> {
+    pub(super) fn new(exchange: &Arc<RelayChannel>, index: usize) -> Arc<Self> {
         Arc::new(Self {
             index,
             exchange: Arc::downgrade(exchange),
@@ -369,7 +369,7 @@ impl SessionWaker {
     /// Counts `bytes` as unread until the returned reservation is dropped. The drop also appends
     /// `index` to [`State::woken`] and wakes the member's side of the exchange.
     pub(super) fn reserve_and_notify(
-        exchange: &Arc<Exchange>,
+        exchange: &Arc<RelayChannel>,
         index: usize,
         bytes: usize,
     ) -> UnreadBytesGuard {
@@ -446,7 +446,8 @@ mod tests {
 
     #[test]
     fn releasing_batches_wakes_a_sleeping_relay_even_if_another_relay_has_not_started() {
-        let [sleeping, starting] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
+        let [sleeping, starting] =
+            [(); 2].map(|()| Arc::new(RelayChannel::new(Account::default())));
         let woken = Arc::new(WakeFlag::default());
         sleeping.lock().relay_waker = Some(Waker::from(Arc::clone(&woken)));
         let exchanges = [&sleeping, &starting].map(|it| (Some(ShardId(1)), Arc::clone(it)));

@@ -20,7 +20,7 @@ use quorate_node::RootHub;
 use quorate_node::shards::Layout;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::exchange::Exchange;
+use super::exchange::RelayChannel;
 use super::group::RootServices;
 use super::session::RoutedSession;
 use super::shard_access::{ConnectFuture, LocalMember, NodeShardAccess, ShardAccess};
@@ -56,7 +56,7 @@ impl RoutingSnapshot {
 
 /// A front thread's access to the main thread.
 #[derive(Clone)]
-pub struct MainThread {
+pub struct MainThreadHandle {
     env: Env,
     view: watch::Receiver<RoutingSnapshot>,
     /// The channel that signals route changes. A router requires this channel to stay open, so a
@@ -70,13 +70,13 @@ pub struct MainThread {
     consistency: Consistency,
 }
 
-impl std::fmt::Debug for MainThread {
+impl std::fmt::Debug for MainThreadHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("MainThread")
+        f.write_str("MainThreadHandle")
     }
 }
 
-impl MainThread {
+impl MainThreadHandle {
     /// Returns a handle for front threads, and the task that serves them on the calling thread. The
     /// layout of `machine` must have at least one shard.
     pub fn new(clients: &SessionFactory, machine: ShardHost) -> (Self, Task) {
@@ -132,7 +132,7 @@ impl MainThread {
     }
 }
 
-impl ShardAccess for MainThread {
+impl ShardAccess for MainThreadHandle {
     fn layout(&self) -> Option<Arc<Layout>> {
         self.view.borrow().layout.clone()
     }
@@ -153,7 +153,7 @@ impl ShardAccess for MainThread {
             .map_or(LocalMember::None, |(_, local)| *local)
     }
 
-    fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
+    fn relay(&self, shard: ShardId, exchange: Arc<RelayChannel>) {
         self.run(move |host| match shard {
             ShardId::ROOT => relay::start_here(&host.env, &host.machine, exchange),
             _ if host.local(shard) == LocalMember::Serving => host.relay(shard, exchange),
@@ -181,7 +181,7 @@ impl ShardAccess for MainThread {
     }
 }
 
-impl RootServices for MainThread {
+impl RootServices for MainThreadHandle {
     fn hub(&self) -> RootHub {
         self.hub.clone()
     }
@@ -210,7 +210,7 @@ impl RootServices for MainThread {
 /// Routes the data commands of one front thread.
 pub struct IoThreadRouter {
     shared: Rc<RouterState>,
-    main_thread: Rc<MainThread>,
+    main_thread: Rc<MainThreadHandle>,
 }
 
 impl std::fmt::Debug for IoThreadRouter {
@@ -221,11 +221,12 @@ impl std::fmt::Debug for IoThreadRouter {
 
 impl IoThreadRouter {
     /// Starts a router on the calling thread.
-    pub fn start(main_thread: MainThread) -> Self {
+    pub fn start(main_thread: MainThreadHandle) -> Self {
         let main_thread = Rc::new(main_thread);
-        let MainThread { env, node_wide, .. } = &*main_thread;
-        let shared = RouterState::for_front(env, Rc::<MainThread>::clone(&main_thread), node_wide);
-        shared.start(Rc::<MainThread>::clone(&main_thread));
+        let MainThreadHandle { env, node_wide, .. } = &*main_thread;
+        let shared =
+            RouterState::for_front(env, Rc::<MainThreadHandle>::clone(&main_thread), node_wide);
+        shared.start(Rc::<MainThreadHandle>::clone(&main_thread));
         Self { shared, main_thread }
     }
 

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
 use super::exchange::{
-    Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionSettings,
+    Batch, BoxedRequest, Event, RelayChannel, Request, Response, SessionId, SessionSettings,
     SessionWaker, WaitState, weight_of, weight_of_response, weight_of_transaction,
 };
 use super::group::GroupMember;
@@ -44,7 +44,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Spawns a relay task on the thread of `member` that executes the requests arriving in `exchange`.
-pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: PopRequeuer) {
+pub(super) fn start(member: &Member, exchange: Arc<RelayChannel>, returns: PopRequeuer) {
     let guard = CloseGuard(exchange);
     let retirement = member.retirement();
     member.spawn(move |env, node| {
@@ -58,7 +58,7 @@ pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: PopRequeu
 }
 
 /// Spawns a relay task for the root group's member, which runs on the calling thread.
-pub(super) fn start_here(env: &Env, machine: &ShardHost, exchange: Arc<Exchange>) {
+pub(super) fn start_here(env: &Env, machine: &ShardHost, exchange: Arc<RelayChannel>) {
     let guard = CloseGuard(Arc::clone(&exchange));
     let returns = machine.connections().returns.clone();
     let running =
@@ -71,7 +71,7 @@ pub(super) fn start_here(env: &Env, machine: &ShardHost, exchange: Arc<Exchange>
 
 /// Closes the member's side of an exchange when dropped, so that the router is notified even if the
 /// relay task never starts.
-struct CloseGuard(Arc<Exchange>);
+struct CloseGuard(Arc<RelayChannel>);
 
 impl Drop for CloseGuard {
     fn drop(&mut self) {
@@ -82,7 +82,7 @@ impl Drop for CloseGuard {
 pub(super) struct Relay {
     env: Env,
     member: Box<dyn GroupMember>,
-    exchange: Arc<Exchange>,
+    exchange: Arc<RelayChannel>,
     clients: Vec<Option<Box<Client>>>,
     /// The indexes of the clients to poll for new responses and notifications.
     ready_clients: Vec<usize>,
@@ -104,7 +104,7 @@ pub(super) struct Relay {
 /// The relay's state for one client, including the client's session on the shard member.
 struct Client {
     id: SessionId,
-    tracking: Option<Tracking>,
+    tracking: Option<ClientTracker>,
     session: Box<dyn ScopedSession>,
     signal: Arc<SessionWaker>,
     waker: Waker,
@@ -129,7 +129,7 @@ struct PendingRequest {
     weight: usize,
 }
 
-struct Tracking {
+struct ClientTracker {
     tracker: Box<dyn Tracker>,
     queue: Rc<Invalidations>,
     /// Applies backpressure to invalidations separately from responses. Otherwise responses that
@@ -140,7 +140,7 @@ struct Tracking {
     pending_prefixes: Vec<Bytes>,
 }
 
-impl Tracking {
+impl ClientTracker {
     /// Tries to register the client's pending tracking prefixes with the member. This can fail
     /// although the client's node has accepted them, because the member also tracks prefixes for
     /// other nodes. Until it succeeds, the relay periodically invalidates the client's whole cache.
@@ -155,7 +155,7 @@ impl Relay {
     pub(super) fn new(
         env: Env,
         member: Box<dyn GroupMember>,
-        exchange: Arc<Exchange>,
+        exchange: Arc<RelayChannel>,
         returns: PopRequeuer,
     ) -> Self {
         Self {
@@ -437,7 +437,8 @@ impl Relay {
                 let tracker = client.session.track(Rc::clone(&queue));
                 let tracker = tracker.expect("a node that is open can track");
                 let signal = SessionWaker::new(&self.exchange, id.index);
-                *tracking = Some(Tracking { tracker, queue, signal, pending_prefixes: Vec::new() });
+                *tracking =
+                    Some(ClientTracker { tracker, queue, signal, pending_prefixes: Vec::new() });
             }
             (BoxedRequest::TrackKeys(keys), Some(tracking)) => {
                 tracking.tracker.read(&Vec::from_iter(keys.as_args().iter_from(0)));
@@ -571,7 +572,7 @@ impl Client {
                 events.push((self.id, Event::Waiting(waiting)));
             }
         }
-        let Some(Tracking { queue, signal, .. }) = &self.tracking else { return };
+        let Some(ClientTracker { queue, signal, .. }) = &self.tracking else { return };
         queue.wake(&self.waker);
         while signal.has_space(UNREAD_BYTES_FREE)
             && let Some(invalidation) = queue.take()

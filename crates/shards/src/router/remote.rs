@@ -1,6 +1,6 @@
 //! Connects the router to a shard member on another node (`docs/design/shards.md`). Such a link
-//! consists of a network connection with an [`Exchange`] at each end, so the router and the relay
-//! work exactly as they do between two threads of one process.
+//! consists of a network connection with a [`RelayChannel`] at each end, so the router and the
+//! relay work exactly as they do between two threads of one process.
 //!
 //! ```text
 //!   the root group's thread                        a member's thread on another node
@@ -35,7 +35,7 @@ use tokio::sync::oneshot;
 use self::member_end::MemberEndpoint;
 use self::pump::FramedLink;
 use self::router_end::RouterEndpoint;
-use super::exchange::Exchange;
+use super::exchange::RelayChannel;
 use super::relay::Relay;
 use super::returns::UnackedPops;
 use crate::ShardHost;
@@ -49,7 +49,7 @@ pub(super) async fn connect(
     machine: &ShardHost,
     shard: ShardId,
     unread_bytes: Account,
-) -> Result<Arc<Exchange>, Error> {
+) -> Result<Arc<RelayChannel>, Error> {
     let (connection, receipt) = machine.open_link(shard).await?;
     Ok(link_starter(machine, shard, unread_bytes, receipt)(env, connection))
 }
@@ -59,7 +59,7 @@ pub(super) async fn connect_for_front(
     machine: &ShardHost,
     shard: ShardId,
     unread_bytes: Account,
-) -> Result<impl FnOnce(&Env) -> Arc<Exchange> + Send + use<>, Error> {
+) -> Result<impl FnOnce(&Env) -> Arc<RelayChannel> + Send + use<>, Error> {
     let (connection, receipt) = machine.open_link(shard).await?;
     let attach = connection.detach();
     let start = link_starter(machine, shard, unread_bytes, receipt);
@@ -72,11 +72,11 @@ fn link_starter(
     shard: ShardId,
     unread_bytes: Account,
     receipt: Option<oneshot::Sender<u64>>,
-) -> impl FnOnce(&Env, Connection) -> Arc<Exchange> + Send + use<> {
+) -> impl FnOnce(&Env, Connection) -> Arc<RelayChannel> + Send + use<> {
     let worker = Arc::clone(&machine.connections().worker);
     let answered_up_to = machine.connections().answered_up_to(shard);
     move |env, connection| {
-        let exchange = Arc::new(Exchange::new(unread_bytes));
+        let exchange = Arc::new(RelayChannel::new(unread_bytes));
         let pump = FramedLink::new(env, connection, worker);
         env.tasks
             .spawn(Box::pin(RouterEndpoint::new(pump, &exchange, answered_up_to, receipt).run()));
@@ -94,7 +94,8 @@ pub(crate) async fn serve(
     sent_pops: UnackedPops,
 ) {
     let ServeContext { worker, mut leaving, retirement, returns } = serve_context;
-    let exchange = Arc::new(Exchange::new(node.buffers().internal_account(bytes::Bytes::new())));
+    let exchange =
+        Arc::new(RelayChannel::new(node.buffers().internal_account(bytes::Bytes::new())));
     let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange), returns)
         .with_sent_pops(sent_pops)
         .with_retirement(retirement);

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
 use super::exchange::{
-    Batch, BoxedRequest, Exchange, PendingExchanges, Request, SessionId, weight_of,
+    Batch, BoxedRequest, PendingExchanges, RelayChannel, Request, SessionId, weight_of,
     weight_of_transaction,
 };
 use super::group::{MemberReport, RootServices};
@@ -39,7 +39,7 @@ pub(super) const ROOT_UPSTREAM: UpstreamId = usize::MAX;
 /// The router's channel to one member of a shard, on this node or on another node.
 pub(super) struct Upstream {
     pub(super) shard: ShardId,
-    pub(super) exchange: Arc<Exchange>,
+    pub(super) exchange: Arc<RelayChannel>,
     /// The queued requests that have not been sent yet.
     pub(super) batch: Batch,
     pub(super) is_local: bool,

@@ -10,11 +10,11 @@ use quorate_env::Env;
 use quorate_node::shards::Layout;
 use tokio::sync::watch;
 
-use super::exchange::Exchange;
+use super::exchange::RelayChannel;
 use super::{relay, remote};
 use crate::ShardHost;
 
-pub(super) type ConnectFuture = Pin<Box<dyn Future<Output = Result<Arc<Exchange>, Error>>>>;
+pub(super) type ConnectFuture = Pin<Box<dyn Future<Output = Result<Arc<RelayChannel>, Error>>>>;
 
 /// The state of this node's member of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) trait ShardAccess {
     fn changes(&self) -> watch::Receiver<()>;
     fn local(&self, shard: ShardId) -> LocalMember;
     /// Starts a relay task that submits the requests in `exchange` to the local member of `shard`.
-    fn relay(&self, shard: ShardId, exchange: Arc<Exchange>);
+    fn relay(&self, shard: ShardId, exchange: Arc<RelayChannel>);
     /// Connects to a member of `shard` on another node.
     fn connect(&self, shard: ShardId, unread_bytes: Account) -> ConnectFuture;
 }
@@ -65,7 +65,7 @@ impl ShardAccess for NodeShardAccess {
         }
     }
 
-    fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
+    fn relay(&self, shard: ShardId, exchange: Arc<RelayChannel>) {
         exchange.answered_up_to.get_or_init(|| self.machine.connections().answered_up_to(shard));
         match self.machine.member(shard) {
             Some(member) => {

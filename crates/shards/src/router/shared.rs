@@ -16,7 +16,7 @@ use quorate_env::Env;
 use tokio::sync::watch;
 
 use super::client_table::ClientTable;
-use super::exchange::Exchange;
+use super::exchange::RelayChannel;
 use super::group::{GroupMember, RootServices};
 use super::index_locations::SharedIndexLocations;
 use super::layout::Layout;
@@ -245,7 +245,7 @@ impl RouterState {
         table: &mut ClientTable,
         shard: ShardId,
     ) {
-        let exchange = Arc::new(Exchange::new(self.unread_bytes.clone()));
+        let exchange = Arc::new(RelayChannel::new(self.unread_bytes.clone()));
         machine.relay(shard, Arc::clone(&exchange));
         self.add_upstream(table, shard, exchange, true);
     }
@@ -254,7 +254,7 @@ impl RouterState {
         self: &Rc<Self>,
         table: &mut ClientTable,
         shard: ShardId,
-        exchange: Arc<Exchange>,
+        exchange: Arc<RelayChannel>,
         is_local: bool,
     ) {
         let upstream = table.add_upstream(shard, exchange, is_local);

@@ -19,7 +19,7 @@ use super::shared::RouterState;
 
 /// A client's `CLIENT TRACKING` settings, which the router replays to each member that it connects
 /// to.
-pub(super) struct Tracking {
+pub(super) struct TrackingSettings {
     queue: Weak<Invalidations>,
     prefixes: Vec<Bytes>,
     hears_own_writes: bool,
@@ -107,8 +107,11 @@ impl RoutedTracker {
         root: Box<dyn Tracker>,
     ) -> Result<Self, Error> {
         check_queues(shared)?;
-        let tracking =
-            Tracking { queue: Weak::clone(&queue), prefixes: Vec::new(), hears_own_writes: true };
+        let tracking = TrackingSettings {
+            queue: Weak::clone(&queue),
+            prefixes: Vec::new(),
+            hears_own_writes: true,
+        };
         shared.table.borrow_mut().with(id, |client, routes| {
             client.tracking = Some(Box::new(tracking));
             for upstream in routes.all_current() {
@@ -123,7 +126,7 @@ impl RoutedTracker {
     /// tracker.
     fn change(
         &self,
-        change: impl FnOnce(&mut Option<Box<Tracking>>),
+        change: impl FnOnce(&mut Option<Box<TrackingSettings>>),
         make_request: impl Fn() -> BoxedRequest,
     ) {
         // The client table can already be borrowed here only while a panic is unwinding.

@@ -74,7 +74,7 @@ fn destination_of(part: &RequestPart) -> Option<Destination> {
 }
 
 /// The request that the router sends to a member in place of the client's original request.
-enum Rewrite {
+enum RewrittenRequest {
     Unchanged,
     Command(&'static Spec, OwnedArgs),
     Transaction(Transaction),
@@ -252,17 +252,17 @@ impl UpstreamSessions {
         }
         let root = if upstream == ROOT_UPSTREAM { self.root.as_mut() } else { None };
         let (call, new_args) = match (&saved.work, rewrite) {
-            (RequestBody::Command(command), Rewrite::Unchanged) => {
+            (RequestBody::Command(command), RewrittenRequest::Unchanged) => {
                 if root.is_none() && !command.has_idempotency_key() {
                     let scope = scope.unwrap_or(FullScope::ROOT);
                     return routes.queue_saved(upstream, id, scope, command, consistency);
                 }
                 (command.as_call(), None)
             }
-            (RequestBody::Command(command), Rewrite::Command(spec, args)) => {
+            (RequestBody::Command(command), RewrittenRequest::Command(spec, args)) => {
                 (Call { spec, ..command.as_call() }, Some(args))
             }
-            (_, Rewrite::Transaction(transaction)) => {
+            (_, RewrittenRequest::Transaction(transaction)) => {
                 return match root {
                     Some(root) => root.transact(transaction),
                     None => routes.queue_boxed(
@@ -374,12 +374,15 @@ impl UpstreamSessions {
         saved: &mut SavedRequest,
         part: &RequestPart,
         attached_scripts: &mut Vec<Sha>,
-    ) -> Rewrite {
+    ) -> RewrittenRequest {
         let command = match &saved.work {
             RequestBody::Command(command) => command,
             RequestBody::Transaction(transaction) => {
                 if let PartScope::Keys(_, positions) = &part.target {
-                    return Rewrite::Transaction(reduce_transaction(transaction, positions));
+                    return RewrittenRequest::Transaction(reduce_transaction(
+                        transaction,
+                        positions,
+                    ));
                 }
                 let mut transaction = Transaction::clone(transaction);
                 for call in &mut transaction.calls {
@@ -394,12 +397,12 @@ impl UpstreamSessions {
                         (call.spec, call.args) = eval;
                     }
                 }
-                return Rewrite::Transaction(transaction);
+                return RewrittenRequest::Transaction(transaction);
             }
         };
         let is_plain = saved.blocked.is_none() && command.spec.family != Family::Scripting;
         if is_plain && matches!(part.target, PartScope::One(_)) {
-            return Rewrite::Unchanged;
+            return RewrittenRequest::Unchanged;
         }
         let Call { spec, db, args, consistency, .. } = command.as_call();
         match (&part.target, &mut saved.blocked) {
@@ -408,17 +411,21 @@ impl UpstreamSessions {
                 if blocked.waiting != WaitState::No {
                     blocked.waiting = WaitState::MayBeServed;
                 }
-                Rewrite::Command(spec, blocked.args(spec, args, routes.env.clock.now()))
+                RewrittenRequest::Command(spec, blocked.args(spec, args, routes.env.clock.now()))
             }
-            (PartScope::Keys(_, positions), _) => {
-                Rewrite::Command(spec, reduce_command(spec, args, positions.iter().copied()))
-            }
+            (PartScope::Keys(_, positions), _) => RewrittenRequest::Command(
+                spec,
+                reduce_command(spec, args, positions.iter().copied()),
+            ),
             (PartScope::Shard(_), _) if spec.routing == Routing::Database(Merge::RandomKey) => {
                 let calls = [command::spec(Id::Dbsize), spec].map(|spec| {
                     let args = OwnedArgs::new([spec.name]);
                     OwnedCall { spec, db, args, consistency, idempotency: None }
                 });
-                Rewrite::Transaction(Transaction { calls: calls.into(), ..Transaction::default() })
+                RewrittenRequest::Transaction(Transaction {
+                    calls: calls.into(),
+                    ..Transaction::default()
+                })
             }
             _ => match self.attach_script_body(
                 &routes.node_wide.scripts,
@@ -427,8 +434,8 @@ impl UpstreamSessions {
                 args,
                 attached_scripts,
             ) {
-                Some((spec, args)) => Rewrite::Command(spec, args),
-                None => Rewrite::Unchanged,
+                Some((spec, args)) => RewrittenRequest::Command(spec, args),
+                None => RewrittenRequest::Unchanged,
             },
         }
     }

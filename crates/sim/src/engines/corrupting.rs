@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    Background, Engine, EngineError, EngineFactory, EngineKind, EngineStats, FetchResult,
+    BackgroundOps, Engine, EngineError, EngineFactory, EngineKind, EngineStats, FetchResult,
     FoundValue, Reader, View,
 };
 
@@ -204,11 +204,11 @@ impl Engine for CorruptingReader<Box<dyn Engine>> {
         self.inner.resident()
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         self.inner.background()
     }
 
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         self.inner.background_mut()
     }
 

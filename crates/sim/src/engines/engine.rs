@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    Background, DeferReason, Engine, EngineError, EngineStats, FetchJob, FetchResult, FoundValue,
-    MemoryEngine, OldRecord, Prefetch, Reader, View, Work, WorkKind,
+    BackgroundJob, BackgroundOps, DeferReason, Engine, EngineError, EngineStats, FetchJob,
+    FetchResult, FoundValue, MemoryEngine, OldRecord, PrefetchRequest, Reader, View, WorkKind,
 };
 
 use super::state::StateFiles;
@@ -215,11 +215,11 @@ impl Engine for SimDiskEngine {
         &self.resident
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         Some(self)
     }
 
-    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+    fn background_mut(&mut self) -> Option<&mut dyn BackgroundOps> {
         Some(self)
     }
 
@@ -242,13 +242,13 @@ impl Engine for SimDiskEngine {
     }
 }
 
-impl Background for SimDiskEngine {
-    fn fetch(&mut self, needs: &[Prefetch]) -> Option<FetchJob> {
+impl BackgroundOps for SimDiskEngine {
+    fn fetch(&mut self, needs: &[PrefetchRequest]) -> Option<FetchJob> {
         // Like the filters of a real engine, this recognizes most keys that do not exist.
         let is_told = |key: &[u8]| key.last().is_none_or(|last| last % 4 > 0);
         let is_absent =
             |key: &[u8]| is_told(key) && matches!(self.resident.content.get(key), Ok(None));
-        let is_enough = |need: &Prefetch| match self.resident.plain.get(&need.key) {
+        let is_enough = |need: &PrefetchRequest| match self.resident.plain.get(&need.key) {
             Some(expire_ms) => need.skips_plain(*expire_ms),
             None => need.replaced_at_ms.is_some() && is_absent(&need.key),
         };
@@ -276,7 +276,7 @@ impl Background for SimDiskEngine {
         }
     }
 
-    fn take_work(&mut self) -> Option<Work> {
+    fn take_work(&mut self) -> Option<BackgroundJob> {
         let grown = self.applied() >= self.durable + FLUSH_BATCHES;
         let due = self.sealed && !self.flushing && !self.waits && (grown || self.wanted);
         if !due || self.is_copy || self.applied() == self.durable {
@@ -285,7 +285,7 @@ impl Background for SimDiskEngine {
         (self.flushing, self.wanted) = (true, false);
         let (view, state) = (self.resident.content.view(), self.state.clone());
         let flushed = Arc::clone(&self.flushed);
-        Some(Work::new(WorkKind::Flush, move || {
+        Some(BackgroundJob::new(WorkKind::Flush, move || {
             let written = state.write(&*view);
             *flushed.lock().unwrap_or_else(PoisonError::into_inner) =
                 Some((view.applied(), written));

@@ -42,7 +42,7 @@ impl ProcessObserver {
         let members = watch.members_on(host);
         let process = Rc::new(Self { number, host, first_shards, watch, members });
         PROCESSES.with_borrow_mut(|all| all.insert(number, Rc::downgrade(&process)));
-        config.shard_starter = Some(Arc::new(Starter(number)));
+        config.shard_starter = Some(Arc::new(ObservedShardStarter(number)));
         process
     }
 }
@@ -66,9 +66,9 @@ impl Drop for MemberGuard {
 }
 
 #[derive(Debug)]
-struct Starter(u64);
+struct ObservedShardStarter(u64);
 
-impl ShardStarter for Starter {
+impl ShardStarter for ObservedShardStarter {
     fn start(&self, env: &Env, config: Config) -> StartFuture {
         let process = PROCESSES.with_borrow(|all| all.get(&self.0)?.upgrade());
         let process = process.expect("no task outlives its process");

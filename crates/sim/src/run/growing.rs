@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::shards::ShardId;
 
-use super::{LOOK, Run};
+use super::{LOOK, Simulation};
 use crate::check::following;
 use crate::client::operator::Request;
 use crate::growth::{self, GrowthMode, NextAction};
@@ -15,7 +15,7 @@ use crate::setup::RunSettings;
 /// read a key through a link.
 const PER_KEY: Duration = Duration::from_millis(30);
 
-impl Run<'_> {
+impl Simulation<'_> {
     /// Returns the probe's extra time in a run to a target size, which lasts for minutes and leaves
     /// thousands of keys to read.
     pub(super) fn time_for_more_keys(&self) -> Duration {

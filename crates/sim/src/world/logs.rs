@@ -38,21 +38,21 @@ pub(crate) fn capture(shared: &Arc<WorldState>) -> DefaultGuard {
 }
 
 /// Collects selected log messages while logs are captured.
-pub struct Listener(Arc<WorldState>);
+pub struct LogCollector(Arc<WorldState>);
 
-impl fmt::Debug for Listener {
+impl fmt::Debug for LogCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Listener")
+        f.write_str("LogCollector")
     }
 }
 
-impl Listener {
+impl LogCollector {
     pub(crate) fn new(shared: &Arc<WorldState>, awaited: Vec<&'static str>) -> Self {
         *lock(&shared.awaited) = awaited;
         Self(Arc::clone(shared))
     }
 
-    /// Returns true if [`Listener::take`] would return any messages.
+    /// Returns true if [`LogCollector::take`] would return any messages.
     pub fn has_heard(&self) -> bool {
         !lock(&self.0.heard).is_empty()
     }

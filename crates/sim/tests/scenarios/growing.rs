@@ -131,7 +131,7 @@ impl OpenConnection {
 
 /// The clients of the first three nodes: random sessions, one with a long pipeline of increments, a
 /// subscriber to those increments' events, and one blocked client per hash tag.
-struct Load {
+struct Workload {
     random: ClientContext,
     tags: Vec<String>,
     counting: OpenConnection,
@@ -140,7 +140,7 @@ struct Load {
     blocked: Vec<OpenConnection>,
 }
 
-impl Load {
+impl Workload {
     fn start(sim: &mut Sim) -> Self {
         OpenConnection::after(sim, 1, &["CONFIG SET notify-keyspace-events K$"]);
         let subscriber = OpenConnection::after(sim, 2, &["PSUBSCRIBE __keyspace@0__:*counted"]);
@@ -259,7 +259,7 @@ fn growing_to_four_shards_preserves_connections_watches_and_leases() {
     assert!(created[0][0].contains("201") && created[0].len() == 2, "{created:?}");
     let [calm, disturbed] = ["WATCH k0", "WATCH k1"].map(|it| OpenConnection::after(sim, 1, &[it]));
     let caching = OpenConnection::after(sim, 2, &["HELLO 3", "CLIENT TRACKING ON", "GET k1"]);
-    let mut load = Load::start(sim);
+    let mut load = Workload::start(sim);
 
     let follower = sim.leader().unwrap() % 3 + 1;
     for number in [follower, follower % 3 + 1] {
@@ -314,7 +314,7 @@ fn new_shards_start_on_different_leaders_and_keep_them() {
 #[test]
 fn an_operator_can_split_one_slot_into_its_own_shard_under_load() {
     let sim = &mut three(3, 2, |_, _| ());
-    let mut load = Load::start(sim);
+    let mut load = Workload::start(sim);
     let busy = slot(load.tags[3].as_bytes());
     for number in [2, 3] {
         assert_eq!(load.order(sim, number, &format!("SPLIT {busy}")), ok());
@@ -333,7 +333,7 @@ fn an_operator_can_split_one_slot_into_its_own_shard_under_load() {
 #[test]
 fn a_cluster_scales_to_six_nodes_adds_a_shard_and_shrinks_to_three_under_load() {
     let sim = &mut three(4, 3, |_, _| ());
-    let mut load = Load::start(sim);
+    let mut load = Workload::start(sim);
     assert_eq!(load.order(sim, 2, "BALANCE"), Frame::Array(Vec::new()));
     (4..=6).for_each(|number| join(sim, number));
     load.until(sim, "they report", |sim| sim.node(2).table().loads.len() == 6);
@@ -452,7 +452,7 @@ fn while_nodes_have_free_memory_a_large_shard_neither_evicts_nor_refuses_writes(
             1,
             &[&policy, "SWAPDB 0 1", "SELECT 1", "SET lock 1 EX 9999"],
         );
-        let mut load = Load::start(sim);
+        let mut load = Workload::start(sim);
         assert_eq!(load.order(sim, 2, "GROW 4 FORCE"), ok());
         load.until_at_rest(sim, 4);
         load.check(sim);

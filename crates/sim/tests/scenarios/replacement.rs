@@ -20,25 +20,26 @@ use crate::sim::{LONG, Sim, ok};
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Layout {
+enum ShardingMode {
     Unsharded,
     /// Every node has every shard.
     Sharded,
     Placed,
 }
 
-const LAYOUTS: [Layout; 3] = [Layout::Unsharded, Layout::Sharded, Layout::Placed];
+const LAYOUTS: [ShardingMode; 3] =
+    [ShardingMode::Unsharded, ShardingMode::Sharded, ShardingMode::Placed];
 
 /// Creates a cluster in which n1, n2 and n3 are voters and n4 is a spare.
-fn with_a_spare(layout: Layout) -> Sim {
-    let shards = if layout == Layout::Unsharded { 0 } else { 2 };
+fn with_a_spare(layout: ShardingMode) -> Sim {
+    let shards = if layout == ShardingMode::Unsharded { 0 } else { 2 };
     let look = move |spec: &mut NodeSpec| (spec.shards, spec.may_grow) = (shards, true);
     let mut sim = in_zones(1, 1, look, |_, config| {
         config.pace.tick = Duration::from_millis(50);
         config.scrub_every = Duration::from_hours(24);
     });
     assert_eq!(order(&mut sim, "POLICY replace-after 6s"), ok());
-    if layout == Layout::Placed {
+    if layout == ShardingMode::Placed {
         order(&mut sim, "BALANCE");
     }
     join(&mut sim, 4);
@@ -68,7 +69,7 @@ fn write_through(sim: &mut Sim, node: u64, seconds: u64) {
 }
 
 #[track_caller]
-fn expect_writes(sim: &mut Sim, layout: Layout) {
+fn expect_writes(sim: &mut Sim, layout: ShardingMode) {
     let deadline = sim.world.now() + LONG;
     for key in tags(2) {
         while sim.ask(1, &["SET", &key, "v"]).0 != ok() {
@@ -122,7 +123,7 @@ fn a_voter_that_is_down_most_of_the_time_is_replaced() {
 
 #[test]
 fn a_voter_that_restarts_often_but_runs_most_of_the_time_keeps_its_vote() {
-    let mut sim = with_a_spare(Layout::Unsharded);
+    let mut sim = with_a_spare(ShardingMode::Unsharded);
     restart_repeatedly(&mut sim, 3, 6);
     assert_eq!(voters(&sim), ["n1", "n2", "n3"]);
 }
@@ -176,7 +177,7 @@ fn three_voters_remain_and_writes_resume_whichever_disks_fill_up() {
 
 #[test]
 fn shards_keep_their_majority_if_a_spare_dies_right_after_its_promotion_to_voter() {
-    for layout in [Layout::Sharded, Layout::Placed] {
+    for layout in [ShardingMode::Sharded, ShardingMode::Placed] {
         let mut sim = with_a_spare(layout);
         let (watch, deadline) = (sim.cluster.watch(), sim.world.now() + LONG);
         watch.take_moments();

@@ -28,7 +28,7 @@ pub(crate) const LONG: Duration = Duration::from_secs(30);
 /// A reply, and how long it took.
 pub(crate) type TimedReply = (Frame, Duration);
 
-type Nodes = Rc<RefCell<BTreeMap<u64, Node>>>;
+type RunningNodes = Rc<RefCell<BTreeMap<u64, Node>>>;
 type ReplyLog = Rc<RefCell<Vec<(Frame, SimTime)>>>;
 
 /// A handle to commands that were sent, which collects their replies.
@@ -59,7 +59,7 @@ impl PendingReplies {
 pub(crate) struct Sim {
     pub(crate) world: World,
     pub(crate) cluster: Cluster,
-    nodes: Nodes,
+    nodes: RunningNodes,
     client: HostId,
     shards: Rc<Cell<u16>>,
     /// In a sharded cluster, the Raft group that [`Sim::node`], [`Sim::leader`] and the statuses
@@ -179,7 +179,7 @@ impl Sim {
         adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
         started: impl Fn(&NodeSpec, &Node) + 'static,
     ) -> Self {
-        let nodes = Nodes::default();
+        let nodes = RunningNodes::default();
         let (seen, shards) = (Rc::clone(&nodes), Rc::new(Cell::new(0)));
         let told = Rc::clone(&shards);
         let watch = move |spec: &NodeSpec, node: &Node| {

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
-use quorate_api::versioned::watch::{Notice, WatchRequest, WatchStream};
+use quorate_api::versioned::watch::{WatchNotification, WatchRequest, WatchStream};
 use quorate_api::versioned::{
     Compact, DeleteRange, Event, KeyRange, LeaseGrant, Op, Put, Request, Txn,
 };
@@ -100,11 +100,11 @@ impl WakeCheckedStream {
         let mut consumer = Self::under(sim, number, AclVersion::TRUSTED);
         let request = WatchRequest { prev_kv: true, ..WatchRequest::new(KeyRange::all()) };
         consumer.0.create(None, request).unwrap();
-        assert!(matches!(consumer.next(sim), Notice::Created { .. }));
+        assert!(matches!(consumer.next(sim), WatchNotification::Created { .. }));
         consumer
     }
 
-    fn within(&mut self, sim: &mut Sim, time: Duration) -> Option<Notice> {
+    fn within(&mut self, sim: &mut Sim, time: Duration) -> Option<WatchNotification> {
         let (limit, waker) = (sim.world.now() + time, Waker::from(Arc::clone(&self.1)));
         while sim.world.now() < limit {
             if self.1.0.swap(false, Ordering::Relaxed)
@@ -119,7 +119,7 @@ impl WakeCheckedStream {
     }
 
     #[track_caller]
-    fn next(&mut self, sim: &mut Sim) -> Notice {
+    fn next(&mut self, sim: &mut Sim) -> WatchNotification {
         self.within(sim, LONG).expect("a notice")
     }
 
@@ -129,8 +129,8 @@ impl WakeCheckedStream {
         let mut all = Vec::new();
         while all.len() < count {
             match self.next(sim) {
-                Notice::Events { events, .. } => all.extend(events),
-                Notice::Created { .. } | Notice::NoLeader => {}
+                WatchNotification::Events { events, .. } => all.extend(events),
+                WatchNotification::Created { .. } | WatchNotification::NoLeader => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -187,9 +187,12 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
         }
         sim.run_for(2 * SECOND);
         sim.world.wire().heal_all();
-        assert_eq!(consumer.next(&mut sim), Notice::NoLeader);
+        assert_eq!(consumer.next(&mut sim), WatchNotification::NoLeader);
         if compacts {
-            assert_eq!(consumer.next(&mut sim), Notice::Compacted { id: 0, compact_revision: 600 });
+            assert_eq!(
+                consumer.next(&mut sim),
+                WatchNotification::Compacted { id: 0, compact_revision: 600 }
+            );
             continue;
         }
         let events = consumer.events(&mut sim, 700);
@@ -210,7 +213,7 @@ fn the_no_leader_notice_is_sent_once_after_three_seconds_and_not_in_an_election(
     assert_eq!(consumer.within(&mut sim, 6 * SECOND), None);
     sim.isolate(follower);
     assert_eq!(consumer.within(&mut sim, Duration::from_millis(2800)), None);
-    assert_eq!(consumer.within(&mut sim, SECOND), Some(Notice::NoLeader));
+    assert_eq!(consumer.within(&mut sim, SECOND), Some(WatchNotification::NoLeader));
     assert_eq!(consumer.within(&mut sim, 6 * SECOND), None);
 }
 
@@ -225,10 +228,10 @@ fn an_isolated_learner_reports_no_leader_and_defers_new_watches_until_it_reconne
     let revision = sim.run(leader, &Put::new("k", "v")).revision;
     let mut consumer = WakeCheckedStream::under(&sim, learner, AclVersion::TRUSTED);
     consumer.0.create(None, WatchRequest::new(KeyRange::all())).unwrap();
-    assert_eq!(consumer.next(&mut sim), Notice::NoLeader);
+    assert_eq!(consumer.next(&mut sim), WatchNotification::NoLeader);
     sim.run_for(10 * SECOND);
     sim.world.wire().heal_all();
-    assert_eq!(consumer.next(&mut sim), Notice::Created { id: 0, revision });
+    assert_eq!(consumer.next(&mut sim), WatchNotification::Created { id: 0, revision });
 }
 
 #[test]
@@ -241,7 +244,7 @@ fn an_idle_watcher_gets_a_progress_notification_every_five_seconds() {
     for _ in 0..3 {
         let revision = sim.run(1, &Put::new("k", "v")).revision;
         assert_eq!(consumer.within(&mut sim, Duration::from_millis(4800)), None);
-        let progress = Notice::Progress { id: Some(0), revision };
+        let progress = WatchNotification::Progress { id: Some(0), revision };
         assert_eq!(consumer.within(&mut sim, SECOND), Some(progress));
     }
 }
@@ -259,10 +262,10 @@ fn a_watch_stream_ends_when_its_permissions_change_or_its_node_stops() {
     other.events(&mut sim, 1);
     assert_eq!(anns.within(&mut sim, SECOND), None);
     assert_eq!(sim.ask(1, &["ACL", "SETUSER", "ann", "resetkeys"]).0, ok());
-    assert!(matches!(anns.next(&mut sim), Notice::Ended(Error::NotApplied { .. })));
+    assert!(matches!(anns.next(&mut sim), WatchNotification::Ended(Error::NotApplied { .. })));
     assert_eq!(other.within(&mut sim, SECOND), None);
     sim.node(1).close();
-    assert!(matches!(other.next(&mut sim), Notice::Ended(Error::Stopped { .. })));
+    assert!(matches!(other.next(&mut sim), WatchNotification::Ended(Error::Stopped { .. })));
 }
 
 /// Returns how long a lease of `ttl` seconds lives when `disturb` is applied to the leader.
@@ -341,7 +344,9 @@ fn an_older_cluster_format_cancels_watches_with_upgrade_advice_and_writes_no_ent
     let applied = sim.status(1).applied;
     let mut consumer = WakeCheckedStream::of_all(&mut sim, 1);
     let notice = consumer.next(&mut sim);
-    assert!(matches!(&notice, Notice::Cancelled { reason, .. } if reason.contains("upgrade")));
+    assert!(
+        matches!(&notice, WatchNotification::Cancelled { reason, .. } if reason.contains("upgrade"))
+    );
     sim.run_for(5 * SECOND);
     assert_eq!(sim.status(1).applied, applied);
 }

@@ -92,7 +92,7 @@ mod tests {
     use crate::files::{Clients, Files, provider, read_trust};
     use crate::pair::Pair;
     use crate::pem::read;
-    use crate::watched::Contents;
+    use crate::watched::FileContents;
 
     fn data(name: &str) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(name)
@@ -111,7 +111,7 @@ mod tests {
     fn shake(client: ClientConfig) -> Result<(), Error> {
         let mut files = Files::new([pair("server")]);
         files.clients = Some(Clients::new(data("plain.pem")));
-        let contents = Contents(files.paths().iter().map(|path| read(path).unwrap()).collect());
+        let contents = FileContents(files.paths().iter().map(|path| read(path).unwrap()).collect());
         let client = ClientConnection::new(Arc::new(client), "localhost".try_into().unwrap())?;
         let server = ServerConnection::new(files.server(&contents).unwrap())?;
         let (mut from, mut to) = (Connection::from(client), Connection::from(server));

@@ -3,7 +3,7 @@
 use super::splits::{archived, assert_has, copy, count, order, with_archive};
 use super::{KEYS, log, set_all, values, wait_until_archived};
 use crate::cluster::{Cluster, ON_DISK};
-use crate::import::Import;
+use crate::import::ImportProcess;
 use crate::import::backups::{add, backup, import, tell};
 use crate::import::servers::assert_equal;
 use crate::patience::{LONG, until};
@@ -131,6 +131,6 @@ fn imports_and_an_export_reach_every_namespace() {
     let rdb = cluster.dir().join("all.rdb").display().to_string();
     assert_eq!(json(&["export", &rdb, "--addr", cluster.addr(0)])["keys"], 8);
     cluster.tell(0, &["FLUSHALL"]);
-    Import::start(&cluster, &[&rdb]).succeeds();
+    ImportProcess::start(&cluster, &[&rdb]).succeeds();
     assert_equal(&[source.addr(0)], cluster.addr(0));
 }

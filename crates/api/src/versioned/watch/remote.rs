@@ -6,34 +6,36 @@ use std::task::{Context, Poll, ready};
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Notice, WatchRefusal, WatchRequest, WatchStream};
+use super::{WatchNotification, WatchRefusal, WatchRequest, WatchStream};
 use crate::Error;
 
 /// A watcher that can be used from any thread. Dropping it cancels the watch.
 ///
-/// The first notification is [`Notice::Created`], unless [`Notice::NoLeader`] or [`Notice::Ended`]
-/// precedes it. After the last notification, every poll returns [`Notice::Ended`].
+/// The first notification is [`WatchNotification::Created`], unless [`WatchNotification::NoLeader`]
+/// or [`WatchNotification::Ended`] precedes it. After the last notification, every poll returns
+/// [`WatchNotification::Ended`].
 #[derive(Debug)]
 pub struct Watcher {
     /// The channel holds one notice, so a slow consumer's backlog stays in the history.
-    notices: mpsc::Receiver<Notice>,
+    notices: mpsc::Receiver<WatchNotification>,
     progress: mpsc::Sender<()>,
 }
 
 impl Watcher {
     /// Polls for the watcher's next notification.
-    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
-        let ended = || Notice::Ended(Error::Stopped { reason: "this watch has ended".into() });
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<WatchNotification> {
+        let ended =
+            || WatchNotification::Ended(Error::Stopped { reason: "this watch has ended".into() });
         Poll::Ready(ready!(self.notices.poll_recv(cx)).unwrap_or_else(ended))
     }
 
     /// Waits for the next notification. Dropping the future loses no notification.
-    pub async fn next(&mut self) -> Notice {
+    pub async fn next(&mut self) -> WatchNotification {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Requests a [`Notice::Progress`], which reports the revision up to which all changes have
-    /// been sent.
+    /// Requests a [`WatchNotification::Progress`], which reports the revision up to which all
+    /// changes have been sent.
     pub fn request_progress(&self) {
         // A failure is harmless: either a request is waiting already, or the watch has ended, which
         // `next` reports.
@@ -75,7 +77,9 @@ pub(crate) async fn serve(
         let Some(notice) = next.await else { return };
         let is_last = matches!(
             notice,
-            Notice::Compacted { .. } | Notice::Cancelled { .. } | Notice::Ended(_)
+            WatchNotification::Compacted { .. }
+                | WatchNotification::Cancelled { .. }
+                | WatchNotification::Ended(_)
         );
         room.send(notice);
         if is_last {

@@ -12,7 +12,7 @@ use quorate_client::http::NodeEndpoint;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use quorate_env::{Net, Stream};
-use quorate_offline::backup::{self, BackupError, BlockReader, CheckedBackup, TableOfContents};
+use quorate_offline::backup::{self, BackupError, BlockReader, ChecksummedBackup, TableOfContents};
 use tokio::io::AsyncReadExt as _;
 
 /// The download fails if the node sends nothing for this long.
@@ -99,14 +99,16 @@ impl Read for ResponseReader<'_> {
 /// A download in progress. A separate thread reads from the node, so that a stalled sink does not
 /// cause a disconnect. After a failure the thread is not joined: it exits at its next chunk.
 pub(super) struct Transfer {
-    fetching: JoinHandle<Result<CheckedBackup, String>>,
+    fetching: JoinHandle<Result<ChecksummedBackup, String>>,
     pieces: Receiver<Vec<u8>>,
     written: Sender<usize>,
     /// The bytes already consumed from `pieces` to parse the header.
     start: Vec<u8>,
 }
 
-fn outcome(fetching: JoinHandle<Result<CheckedBackup, String>>) -> Result<CheckedBackup, String> {
+fn outcome(
+    fetching: JoinHandle<Result<ChecksummedBackup, String>>,
+) -> Result<ChecksummedBackup, String> {
     fetching
         .join()
         .map_err(|_| "the thread that downloads and verifies the backup panicked".to_owned())?
@@ -140,7 +142,7 @@ impl Transfer {
         sink: &mut dyn Write,
         keys: &Keys,
         is_stopped: &dyn Fn() -> bool,
-    ) -> Result<CheckedBackup, String> {
+    ) -> Result<ChecksummedBackup, String> {
         let Self { fetching, pieces, written, start } = self;
         let mut start = Some(start).filter(|start| !start.is_empty());
         let unwritten = |error| format!("can't write the backup: {error}");
@@ -164,7 +166,7 @@ impl Transfer {
         }
         let checked = outcome(fetching)?;
         let (sink, file_bytes) = sink.end().map_err(unwritten)?;
-        sink.flush().map(|()| CheckedBackup { file_bytes, ..checked }).map_err(unwritten)
+        sink.flush().map(|()| ChecksummedBackup { file_bytes, ..checked }).map_err(unwritten)
     }
 }
 
@@ -182,7 +184,7 @@ impl SourceNode {
         &self,
         pieces: Sender<Vec<u8>>,
         written: Receiver<usize>,
-    ) -> Result<CheckedBackup, String> {
+    ) -> Result<ChecksummedBackup, String> {
         let executor = &Executor::new().map_err(|error| error.to_string())?;
         let path = if self.stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
         let (stream, first) = executor.run(self.server.download(&*self.net, path))?;

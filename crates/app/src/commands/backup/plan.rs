@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_api::duration::{self, LONGEST};
 use quorate_api::settings::{ALL, SettingOwner};
-use quorate_backup::{Plan, Retention};
+use quorate_backup::{Retention, ScheduleConfig};
 
 use super::encryption;
 use super::place::{self, BackupLocation};
@@ -21,7 +21,7 @@ const PERIODS: std::ops::RangeInclusive<u64> = 0..=10_000;
 ///
 /// # Errors
 /// A setting is not valid.
-pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
+pub(crate) fn of_node(layers: &Layers) -> Result<Option<ScheduleConfig>, Failure> {
     // Validate the S3 settings even if no bucket is configured, to report typos early.
     place::style(layers)?;
     place::role_source(layers)?;
@@ -68,7 +68,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     let retention = Retention { count, every, age, daily, weekly, before_loss };
     let archive_every = layers.parse("archive-every", period)?;
     let destination = place.destination(layers)?.into();
-    Ok(Some(Plan { destination, every, retention, archive_every }))
+    Ok(Some(ScheduleConfig { destination, every, retention, archive_every }))
 }
 
 /// Rejects a `plan` that removes backups sooner than `least`, the plan from the node's own
@@ -77,13 +77,16 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
 ///
 /// # Errors
 /// `plan` has a shorter retention than `least`, or backups are not configured.
-pub(crate) fn check_keeps(plan: Option<&Plan>, least: Option<&Plan>) -> Result<(), Failure> {
+pub(crate) fn check_keeps(
+    plan: Option<&ScheduleConfig>,
+    least: Option<&ScheduleConfig>,
+) -> Result<(), Failure> {
     let (Some(plan), Some(least)) = (plan, least) else {
         return Err(Failure::usage(
             "this setting needs --backup-to, which specifies the backup location",
         ));
     };
-    let keeps = |Plan { every, retention: it, .. }: &Plan| {
+    let keeps = |ScheduleConfig { every, retention: it, .. }: &ScheduleConfig| {
         let [count, daily, weekly] = [it.count, it.daily, it.weekly].map(|number| number as u64);
         let age = it.age.map_or(u64::MAX, |age| age.as_secs());
         [count, daily, weekly, age, it.before_loss.as_secs(), every.as_secs().saturating_mul(count)]
@@ -103,7 +106,7 @@ mod tests {
     use super::*;
     use crate::settings::layers::Source;
 
-    fn plan(flags: &[(&'static str, &str)]) -> Result<Option<Plan>, Failure> {
+    fn plan(flags: &[(&'static str, &str)]) -> Result<Option<ScheduleConfig>, Failure> {
         let mut layer = Layer::new(Source::Flag);
         flags.iter().for_each(|(name, text)| layer.put(name, *text));
         of_node(&Layers::new(SERVE, vec![layer, Layer::of_defaults(SERVE)]))

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::place::{self, failed};
 use super::state::{self, EngineDir, ReplayedState, TempStorage};
-use super::{NewNode, RestoreOutput, make_node, show};
+use super::{RestoreOutput, RestoredNodeSpec, make_node, show};
 use crate::failure::Failure;
 use crate::output::table;
 use crate::settings::layers::Layers;
@@ -22,7 +22,7 @@ use crate::settings::{self, path};
 pub(super) fn restore(
     layers: &Layers,
     (target, json): (Target, bool),
-    node: NewNode<'_>,
+    node: RestoredNodeSpec<'_>,
 ) -> Result<RestoreOutput, Failure> {
     let config = node.config;
     let destination = state::destination(layers, "file")?;

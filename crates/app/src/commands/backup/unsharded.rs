@@ -3,7 +3,7 @@
 use quorate_api::size;
 use quorate_client::shown;
 use quorate_cluster::content::Content;
-use quorate_offline::backup::{Omissions, RestoreSummary};
+use quorate_offline::backup::{OmittedContents, RestoreSummary};
 use serde_json::Value;
 
 const NO_EFFECT: &str = "\nThe restored data had no shards, so --unsharded had no effect.\n";
@@ -28,7 +28,7 @@ pub(super) fn notice(restored: &RestoreSummary) -> String {
     text
 }
 
-fn notes(omissions: &Omissions) -> Vec<String> {
+fn notes(omissions: &OmittedContents) -> Vec<String> {
     let mut notes = Vec::from_iter(Content::all().flat_map(|it| notes_about(it, omissions)));
     if omissions.has_import {
         notes.push(IMPORT.to_owned());
@@ -37,7 +37,7 @@ fn notes(omissions: &Omissions) -> Vec<String> {
 }
 
 /// Describes each item of `content` that only a restore with shards would keep.
-fn notes_about(content: Content, omissions: &Omissions) -> Vec<String> {
+fn notes_about(content: Content, omissions: &OmittedContents) -> Vec<String> {
     match content {
         // Merging the shards copies keys and scripts from every shard, without interpreting the
         // data types. Any new content that shards store needs its own step in

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use quorate_backup::s3::{Bucket, Location};
 use quorate_backup::{Destination as _, File, Keys};
 use quorate_client::progress::{self, Progress, Unit};
-use quorate_offline::backup::{self, BackupError, CheckedBackup};
+use quorate_offline::backup::{self, BackupError, ChecksummedBackup};
 
 use super::place::{self, failed};
 use crate::failure::Failure;
@@ -43,8 +43,8 @@ impl Target {
         mut self,
         expected_bytes: u64,
         stop: ShutdownFlag,
-        fetch: impl FnOnce(&mut dyn Write) -> Result<CheckedBackup, Failure>,
-    ) -> Result<CheckedBackup, Failure> {
+        fetch: impl FnOnce(&mut dyn Write) -> Result<ChecksummedBackup, Failure>,
+    ) -> Result<ChecksummedBackup, Failure> {
         self.bucket.stop_when(move || stop.is_asked());
         let written = self.write(expected_bytes, fetch);
         // A killed command, or a lost response to starting an upload, leaves an incomplete upload.
@@ -62,8 +62,8 @@ impl Target {
     fn write(
         &self,
         expected_bytes: u64,
-        fetch: impl FnOnce(&mut dyn Write) -> Result<CheckedBackup, Failure>,
-    ) -> Result<CheckedBackup, Failure> {
+        fetch: impl FnOnce(&mut dyn Write) -> Result<ChecksummedBackup, Failure>,
+    ) -> Result<ChecksummedBackup, Failure> {
         let mut upload = self.bucket.create(&self.name, expected_bytes).map_err(failed)?;
         let checked = fetch(&mut upload)?;
         upload.finish().map_err(|error| match error.kind() {
@@ -81,13 +81,13 @@ impl Target {
     }
 
     /// Downloads and verifies the object, because not every S3 server validates upload checksums.
-    fn read_back(&self, sent: &CheckedBackup) -> Result<(), Failure> {
+    fn read_back(&self, sent: &ChecksummedBackup) -> Result<(), Failure> {
         let (url, file) = (&self.url, File { name: self.name.clone(), bytes: sent.file_bytes });
         let read = || {
             let (object, progress) = (self.bucket.open(&file)?, Progress::new());
             let object = Box::new(ProgressReader { object, progress, done: 0, total: file.bytes });
             let found = backup::check(&mut self.keys.decrypt(object)?);
-            found.map(|found| CheckedBackup { file_bytes: file.bytes, ..found })
+            found.map(|found| ChecksummedBackup { file_bytes: file.bytes, ..found })
         };
         // Retry once, because the download itself may have corrupted the data.
         let outcome = read().or_else(|it| if is_unread(&it) { Err(it) } else { read() });

@@ -8,7 +8,7 @@ use quorate::{Env, Server};
 use quorate_api::settings::{MAX_CONNECTIONS, MAX_MEMORY};
 use quorate_api::status::Role;
 use quorate_api::{Api, size};
-use quorate_backup::{Plan, SchedulerHandle};
+use quorate_backup::{ScheduleConfig, SchedulerHandle};
 use quorate_env::real::memory;
 use quorate_node::Node;
 
@@ -123,7 +123,7 @@ impl RunningNode {
                 (self.refilter)(*filter).map_err(|error| error.to_string())?;
             }
             LiveUpdate::Backups(plan) => {
-                let schedule = plan.as_ref().map(Plan::schedule);
+                let schedule = plan.as_ref().map(ScheduleConfig::schedule);
                 self.backups.follow(plan).map_err(|error| error.to_string())?;
                 self.node.set_backups(schedule);
             }

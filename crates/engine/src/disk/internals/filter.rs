@@ -32,7 +32,7 @@ const BITS_AT: usize = HEAD.len() + 16;
 /// The filter partitions of one table, in key order. Each partition except the last is paired with
 /// its last key.
 #[derive(Clone)]
-pub(super) struct Filters(Arc<[(Option<UserKey>, BloomFilter)]>);
+pub(super) struct FilterPartitions(Arc<[(Option<UserKey>, BloomFilter)]>);
 
 /// Where the filters of `table` are in its `file`.
 fn places(table: &Table, file: &File) -> Option<Vec<(Option<UserKey>, BlockHandle)>> {
@@ -51,7 +51,7 @@ fn places(table: &Table, file: &File) -> Option<Vec<(Option<UserKey>, BlockHandl
     Some(places)
 }
 
-impl Filters {
+impl FilterPartitions {
     /// Reads the filters of `table`. Returns `None` if they are missing, in another format, or
     /// unreadable. A read error is ignored here, and reported when the table itself is read.
     pub(super) fn of(table: &Table) -> Option<Self> {
@@ -178,7 +178,7 @@ mod tests {
         tree.flush_active_memtable(0).unwrap();
         tree.major_compact(1 << 30, 0).unwrap();
         let version = tree.current_version();
-        let filters = Filters::of(version.iter_tables().next().unwrap()).unwrap();
+        let filters = FilterPartitions::of(version.iter_tables().next().unwrap()).unwrap();
         assert!(filters.0.len() > 3 && filters.only().is_none());
         let may_have = |key: &u32| {
             let key = key.to_be_bytes();

@@ -19,7 +19,7 @@ use lsm_tree::{
     AbstractTree, AnyTree, InternalValue, SeqNo, Table, TableId, UserKey, UserValue, ValueType,
 };
 
-use super::filter::{BloomFilter, Filters};
+use super::filter::{BloomFilter, FilterPartitions};
 use super::separated::ValueFiles;
 
 /// How many filters get the quick two-bit check together, before any is checked in full.
@@ -43,7 +43,7 @@ struct SortedRun {
     /// they are partitioned.
     tables: Vec<Table>,
     /// The filters of each table, where there is memory for them.
-    filters: Vec<Option<Filters>>,
+    filters: Vec<Option<FilterPartitions>>,
     /// The tree's own table handles. An obsolete table's file is deleted when its last handle is
     /// dropped.
     _files: Vec<Table>,
@@ -117,14 +117,14 @@ impl Tables {
                 };
                 let tables: Vec<_> = run.iter().map(open).collect();
                 let mut has_space = |table: &Table| {
-                    let left = bytes_left.checked_sub(Filters::bytes_of(table));
+                    let left = bytes_left.checked_sub(FilterPartitions::bytes_of(table));
                     bytes_left = left.unwrap_or(0);
                     left.is_some()
                 };
                 let filter = |table: &Table| {
                     let known = known.get(&table.id()).and_then(|(_, filter)| (*filter).clone());
                     let wanted = level == 0 || has_space(table);
-                    if wanted { known.or_else(|| Filters::of(table)) } else { None }
+                    if wanted { known.or_else(|| FilterPartitions::of(table)) } else { None }
                 };
                 let filters: Vec<_> = tables.iter().map(filter).collect();
                 if level == 0 {
@@ -136,9 +136,9 @@ impl Tables {
         let files = version.blob_files.iter().map(|file| (file.id(), file.clone()));
         let separated = ValueFiles::new(files.collect(), tree);
         let mut tables = Self { runs, first, memory_bytes: 0, separated };
-        let bytes = |(_, (table, filters)): (_, (&Table, &Option<Filters>))| {
+        let bytes = |(_, (table, filters)): (_, (&Table, &Option<FilterPartitions>))| {
             let parts = table.regions.index.map_or(0, |_| table.regions.tli.size());
-            u64::from(parts) + filters.as_ref().map_or(0, |_| Filters::bytes_of(table))
+            u64::from(parts) + filters.as_ref().map_or(0, |_| FilterPartitions::bytes_of(table))
         };
         tables.memory_bytes = tables.all().map(bytes).sum();
         tables
@@ -150,7 +150,7 @@ impl Tables {
     }
 
     /// All tables with their filters, by their numbers.
-    fn all(&self) -> impl Iterator<Item = (TableId, (&Table, &Option<Filters>))> {
+    fn all(&self) -> impl Iterator<Item = (TableId, (&Table, &Option<FilterPartitions>))> {
         let tables = self.runs.iter().flat_map(|run| run.tables.iter().zip(&run.filters));
         tables.map(|(table, filter)| (table.id(), (table, filter)))
     }

@@ -81,7 +81,7 @@ fn records_to_be_overwritten_are_read_from_disk_once_even_if_the_cache_is_full()
     let dir = tempfile::tempdir().unwrap();
     // The record cache has space for about 480 of the 1000 records.
     let options = DiskOptions::with_cache(1 << 20);
-    let need = |n: u32| Prefetch { key: n.to_be_bytes().to_vec(), replaced_at_ms: Some(0) };
+    let need = |n: u32| PrefetchRequest { key: n.to_be_bytes().to_vec(), replaced_at_ms: Some(0) };
     let all: Vec<_> = (0..1000).map(need).collect();
     let mut engine = fresh(dir.path(), options);
     for need in &all {

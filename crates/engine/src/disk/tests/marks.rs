@@ -31,7 +31,7 @@ fn plain_key(key: u32) -> Vec<u8> {
 fn a_key_with_a_presence_mark_needs_a_disk_read_for_a_get_but_not_an_overwrite() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = with_plain_records(dir.path(), 150);
-    let only_replaced = |key| Prefetch { key, replaced_at_ms: Some(0) };
+    let only_replaced = |key| PrefetchRequest { key, replaced_at_ms: Some(0) };
     for key in 0..150 {
         let [plain, other] = [plain_key(key), [&b"other"[..], &key.to_be_bytes()].concat()];
         assert!(
@@ -101,7 +101,8 @@ fn a_new_key_is_put_without_a_disk_read() {
     engine.background_mut().unwrap().checkpoint();
     engine.rest().unwrap();
     let new: Vec<_> = (10_000..20_000).map(key).collect();
-    let only_replaced = |key: &Vec<u8>| Prefetch { key: key.clone(), replaced_at_ms: Some(0) };
+    let only_replaced =
+        |key: &Vec<u8>| PrefetchRequest { key: key.clone(), replaced_at_ms: Some(0) };
     let mut fetched = 0;
     for key in &new {
         fetched +=
@@ -145,14 +146,14 @@ fn no_key_presence_mark_is_created_while_a_write_batch_is_open() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, _) = cold(dir.path());
     let key = b"plain or absent".to_vec();
-    let need = [Prefetch { key: key.clone(), replaced_at_ms: Some(0) }];
+    let need = [PrefetchRequest { key: key.clone(), replaced_at_ms: Some(0) }];
     engine.put(&key, Bytes::from_static(b"new")).unwrap();
     engine.delete(&key).unwrap();
     assert!(engine.background_mut().unwrap().fetch(&need).is_none(), "the overlay knows");
     engine.put(&key, Bytes::from_static(b"newer")).unwrap();
     engine.write(engine.applied() + 1).unwrap();
     assert!(matches!(engine.replaced(&key).unwrap(), OldRecord::Record(_)));
-    let need = [Prefetch { key: b"elsewhere".to_vec(), replaced_at_ms: Some(0) }];
+    let need = [PrefetchRequest { key: b"elsewhere".to_vec(), replaced_at_ms: Some(0) }];
     engine.put(b"other", Bytes::from_static(b"new")).unwrap();
     assert!(
         engine.background_mut().unwrap().fetch(&need).is_some(),
@@ -178,7 +179,7 @@ fn a_key_whose_mark_is_evicted_by_a_new_key_is_prefetched() {
         let old = (0..200).map(|n| plain_key(round * 150 + n));
         let new = (0..1_000).map(|n| plain_key(100_000 + round * 1_000 + n));
         let needs: Vec<_> =
-            old.chain(new).map(|key| Prefetch { key, replaced_at_ms: Some(0) }).collect();
+            old.chain(new).map(|key| PrefetchRequest { key, replaced_at_ms: Some(0) }).collect();
         let before = engine.stats().waited_reads;
         let mut fetches = 0;
         while let Some(fetch) = engine.background_mut().unwrap().fetch(&needs) {
@@ -225,7 +226,7 @@ fn the_caches_shrink_when_the_memory_budget_is_divided_among_more_engines() {
     let mut cached = |parts| {
         let background = engine.background_mut().unwrap();
         background.keep_to(parts);
-        std::iter::from_fn(|| background.take_work()).for_each(Work::run);
+        std::iter::from_fn(|| background.take_work()).for_each(BackgroundJob::run);
         background.settle().unwrap();
         let kept = keys.iter().filter(|key| engine.resident().get(*key).is_ok()).count();
         let mut view = engine.view();

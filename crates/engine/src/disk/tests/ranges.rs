@@ -1,7 +1,7 @@
 //! Tests that frequently used ranges are cached in full, and stay consistent with the other layers.
 
 use super::*;
-use crate::work::Work;
+use crate::work::BackgroundJob;
 
 const GROUPING: RangeGrouping = RangeGrouping { space: 3 };
 const OPTIONS: DiskOptions = DiskOptions { cache_bytes: 2 * 1024 * 1024, ..SMALL };
@@ -86,7 +86,7 @@ fn unread_ranges_evict_no_range_in_use_and_stay_within_the_cache_limit() {
 fn cached_ranges_match_uncached_reads_across_random_writes_flushes_and_rollbacks() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = restarted(dir.path(), &[200; 24]);
-    let (mut late, mut served) = (Vec::<Work>::new(), 0);
+    let (mut late, mut served) = (Vec::<BackgroundJob>::new(), 0);
     for step in 0..3000_u64 {
         let roll = |what: u64, below: u64| {
             xxhash_rust::xxh3::xxh3_64_with_seed(&step.to_le_bytes(), what) % below
@@ -113,7 +113,7 @@ fn cached_ranges_match_uncached_reads_across_random_writes_flushes_and_rollbacks
             engine.background_mut().unwrap().checkpoint();
         }
         if roll(5, 4) == 0 {
-            late.drain(..).for_each(Work::run);
+            late.drain(..).for_each(BackgroundJob::run);
             engine.background_mut().unwrap().settle().unwrap();
         }
         late.extend(std::iter::from_fn(|| engine.background_mut().unwrap().take_work()));

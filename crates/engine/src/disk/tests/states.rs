@@ -84,8 +84,10 @@ fn a_sorted_bulk_load_rewrites_no_table_and_reopens_at_its_applied_index() {
             assert_eq!(engine.get(&key).unwrap().as_deref(), Some(&[key[3]; 200][..]));
         }
         let is_read = |n: &u32| {
-            let need =
-                Prefetch { key: (200 * n + 1).to_be_bytes().to_vec(), replaced_at_ms: Some(0) };
+            let need = PrefetchRequest {
+                key: (200 * n + 1).to_be_bytes().to_vec(),
+                replaced_at_ms: Some(0),
+            };
             engine.background_mut().unwrap().fetch(&[need]).is_some()
         };
         assert!((0..1000).filter(is_read).count() < 20, "filters in parts know new keys");

@@ -34,13 +34,13 @@ fn flushes_stall_while_compaction_is_behind_and_resume_afterwards() {
     }
     assert!(waited > 0, "flushes were never held up");
     let mut attended = ThreadedEngine::inline(engine);
-    compactions.into_iter().for_each(Work::run);
+    compactions.into_iter().for_each(BackgroundJob::run);
     attended.rest().unwrap();
     assert_eq!(attended.durable_applied(), 200);
 }
 
 /// Flushes once, and returns the compaction that is due, if any.
-fn flush_once(engine: &mut dyn Engine) -> Option<Work> {
+fn flush_once(engine: &mut dyn Engine) -> Option<BackgroundJob> {
     engine.put(b"key", Bytes::from(vec![1; 2_000])).unwrap();
     engine.write(engine.applied() + 1).unwrap();
     let mut compaction = None;
@@ -55,7 +55,7 @@ fn flush_once(engine: &mut dyn Engine) -> Option<Work> {
 }
 
 /// Runs all pending work, starting with `first`. Returns whether each compaction was urgent.
-fn compact_all(engine: &mut dyn Engine, first: Option<Work>) -> Vec<bool> {
+fn compact_all(engine: &mut dyn Engine, first: Option<BackgroundJob>) -> Vec<bool> {
     let (mut next, mut urgent) = (first, Vec::new());
     while let Some(work) = next {
         urgent.extend((work.kind == WorkKind::Compact).then_some(work.is_urgent));

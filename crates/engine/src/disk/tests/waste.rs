@@ -15,7 +15,7 @@ fn size_of_file(path: &Path) -> u64 {
     std::fs::metadata(path).unwrap().len()
 }
 
-/// Calls [`Background::tidy`] as often as a node does in a minute.
+/// Calls [`BackgroundOps::tidy`] as often as a node does in a minute.
 fn rest(engine: &mut ThreadedEngine<Box<dyn Engine>>) {
     for _ in 0..60 {
         engine.background_mut().unwrap().tidy(u64::MAX);

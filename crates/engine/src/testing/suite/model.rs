@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::OpenFn;
 use crate::engine::{Engine, EngineError, FoundValue, OldRecord, Reader, View};
 use crate::way::Direction;
-use crate::work::{FetchJob, Prefetch};
+use crate::work::{FetchJob, PrefetchRequest};
 
 /// What an engine should hold.
 pub(super) type Model = BTreeMap<Vec<u8>, Bytes>;
@@ -304,11 +304,12 @@ impl ModelTest {
 
     /// Prefetches some keys, and delivers the result of this or an earlier prefetch.
     fn read_ahead(&mut self) {
-        let need = |rng: &mut TestRng| Prefetch {
+        let need = |rng: &mut TestRng| PrefetchRequest {
             key: rng.key(),
             replaced_at_ms: rng.below(200).checked_sub(100),
         };
-        let needs: Vec<Prefetch> = (0..=self.rng.index(20)).map(|_| need(&mut self.rng)).collect();
+        let needs: Vec<PrefetchRequest> =
+            (0..=self.rng.index(20)).map(|_| need(&mut self.rng)).collect();
         let mut fetch = self.engine.background_mut().and_then(|it| it.fetch(&needs));
         if self.rng.below(3) == 0 {
             std::mem::swap(&mut fetch, &mut self.late);
@@ -322,7 +323,7 @@ impl ModelTest {
                 background.hold(fetched);
             }
         }
-        for Prefetch { key, replaced_at_ms } in needs {
+        for PrefetchRequest { key, replaced_at_ms } in needs {
             self.assert_replaced(&key);
             if replaced_at_ms.is_none() {
                 let got = self.engine.get(&key).expect("get").map(FoundValue::into_bytes);

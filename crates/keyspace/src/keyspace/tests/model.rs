@@ -350,7 +350,7 @@ fn one_run(seed: u64) {
 
 /// Copies the state of `play` into another keyspace.
 fn copy_of(play: &TestKeyspace) -> TestKeyspace {
-    let mut restore = crate::snapshot::Restore::new(engine());
+    let mut restore = crate::snapshot::SnapshotRestorer::new(engine());
     restore.feed(&play.snapshot()).unwrap();
     TestKeyspace { keyspace: restore.finish().unwrap(), now_ms: play.now_ms, db: 0 }
 }
@@ -358,7 +358,7 @@ fn copy_of(play: &TestKeyspace) -> TestKeyspace {
 fn check_replicas(play: &TestKeyspace, entries: &[Entry], (snapshot, from): &(Vec<u8>, usize)) {
     let mut replica = Keyspace::open(engine()).unwrap();
     repeat(&mut replica, entries);
-    let mut restore = crate::snapshot::Restore::new(engine());
+    let mut restore = crate::snapshot::SnapshotRestorer::new(engine());
     snapshot.chunks(7).for_each(|piece| restore.feed(piece).unwrap());
     let mut late = restore.finish().unwrap();
     repeat(&mut late, &entries[*from..]);

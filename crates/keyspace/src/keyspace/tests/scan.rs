@@ -58,7 +58,7 @@ fn a_cursor_remains_valid_on_a_node_restored_from_a_snapshot() {
     }
     let (mut cursor, mut keys) = page(&mut play, "SCAN 0 COUNT 7");
     while cursor != "0" {
-        let mut restore = crate::snapshot::Restore::new(engine());
+        let mut restore = crate::snapshot::SnapshotRestorer::new(engine());
         restore.feed(&play.snapshot()).unwrap();
         play.keyspace = restore.finish().unwrap();
         let (next, more) = page(&mut play, &format!("SCAN {cursor} COUNT 7"));

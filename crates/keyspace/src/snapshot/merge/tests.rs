@@ -8,7 +8,7 @@ use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory as _};
 
 use super::*;
 use crate::search::IndexingLimits;
-use crate::snapshot::{Restore, StreamPart, StreamSplitter};
+use crate::snapshot::{SnapshotRestorer, StreamPart, StreamSplitter};
 use crate::testing::{TestKeyspace, audit, engine, records};
 
 /// The first entry of a merge.
@@ -20,7 +20,7 @@ fn run(play: &mut TestKeyspace, line: &str) {
 }
 
 fn copy_of(play: &TestKeyspace, engine: Box<dyn Engine>) -> TestKeyspace {
-    let mut restore = Restore::new(engine);
+    let mut restore = SnapshotRestorer::new(engine);
     restore.feed(&play.snapshot()).unwrap();
     TestKeyspace { keyspace: restore.finish().unwrap(), now_ms: play.now_ms, db: 0 }
 }

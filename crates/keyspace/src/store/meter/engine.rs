@@ -5,9 +5,9 @@ use std::cell::Cell;
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
-use quorate_engine::engine::{OwnedRecord, Step, Visitor};
+use quorate_engine::engine::{OwnedRecord, StepCallback, Visitor};
 use quorate_engine::{
-    Background, DeferReason, Engine, EngineError, EngineStats, FoundValue, OldRecord, Patch,
+    BackgroundOps, DeferReason, Engine, EngineError, EngineStats, FoundValue, OldRecord, Patch,
     Reader, View,
 };
 
@@ -227,11 +227,11 @@ impl Reader for MeteredEngine {
         self.visit_with(visitor, |visitor| self.engine.visit_back(from, to, visitor))
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.engine.count(from, to, &mut || self.meter.spend(1).and_then(|()| step()))
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.engine.sum(from, to, &mut || self.meter.spend(1).and_then(|()| step()))
     }
 
@@ -362,7 +362,7 @@ impl Engine for MeteredEngine {
         self.engine.resident()
     }
 
-    fn background(&self) -> Option<&dyn Background> {
+    fn background(&self) -> Option<&dyn BackgroundOps> {
         self.engine.background()
     }
 }

@@ -14,7 +14,7 @@ use quorate_engine::{DiskFactory, DiskOptions, EngineFactory as _};
 use super::*;
 use crate::keyspace::Keyspace;
 use crate::layout::slot::{SLOTS, slot};
-use crate::snapshot::{GroupCounts, Restore};
+use crate::snapshot::{GroupCounts, SnapshotRestorer};
 use crate::testing::{TestKeyspace, TestRng, audit, engine, hex, records, show, words};
 
 fn range(first: u16, last: u16) -> Slots {
@@ -231,7 +231,7 @@ impl Model {
         let stream = self.plays[1].snapshot();
         assert!(stream == self.plays[0].snapshot());
         assert_eq!(GroupCounts::of(&stream).unwrap().counts.keys, all.len() as u64);
-        let mut restore = Restore::new(engine());
+        let mut restore = SnapshotRestorer::new(engine());
         restore.feed(&stream).unwrap();
         self.plays[0].keyspace = restore.finish().unwrap();
         self.plays[0].keyspace.listen_to_all(true);

@@ -5,7 +5,7 @@ use quorate_engine::engine::Visitor;
 use quorate_engine::{EngineError, FoundValue, Reader, View};
 
 use super::*;
-use crate::layout::housekeeping::Housekeeping;
+use crate::layout::housekeeping::HousekeepingState;
 
 use crate::testing::{TestKeyspace, audit, hex, play, records};
 
@@ -146,14 +146,14 @@ fn tombstones_are_swept_incrementally_after_two_retention_windows() {
 
 #[test]
 fn the_housekeeping_state_record_has_its_documented_bytes() {
-    let mut memory = Housekeeping { floor: 1, checkpoint: 2, checkpoint_ms: 3, sweep: None };
+    let mut memory = HousekeepingState { floor: 1, checkpoint: 2, checkpoint_ms: 3, sweep: None };
     let words = "000000000000000100000000000000020000000000000003";
     assert_eq!(hex(&memory.encode()), words);
-    assert_eq!(Housekeeping::decode(&memory.encode()), Some(memory));
+    assert_eq!(HousekeepingState::decode(&memory.encode()), Some(memory));
     memory.sweep = Some((5, 0x0607));
     assert_eq!(hex(&memory.encode()), format!("{words}050607"));
-    assert_eq!(Housekeeping::decode(&memory.encode()), Some(memory));
-    assert_eq!(Housekeeping::decode(&memory.encode()[..25]), None);
+    assert_eq!(HousekeepingState::decode(&memory.encode()), Some(memory));
+    assert_eq!(HousekeepingState::decode(&memory.encode()[..25]), None);
 }
 
 #[test]

@@ -76,7 +76,7 @@ impl DenseChange {
 }
 
 /// How a sketch changes when elements are added.
-pub(super) enum Update {
+pub(super) enum SketchUpdate {
     /// No register has changed.
     None,
     /// Some registers of a dense sketch have changed.
@@ -121,7 +121,7 @@ impl<'a> Sketch<'a> {
     }
 
     /// Raises the registers to the values in `seen` (pairs of index and value).
-    pub(super) fn with(self, mut seen: Vec<(usize, u8)>) -> Result<Update, EarlyExit> {
+    pub(super) fn with(self, mut seen: Vec<(usize, u8)>) -> Result<SketchUpdate, EarlyExit> {
         // Keep only the highest value for each register.
         seen.sort_unstable_by_key(|(index, number)| (*index, u8::MAX - number));
         seen.dedup_by_key(|(index, _)| *index);
@@ -134,10 +134,10 @@ impl<'a> Sketch<'a> {
                 change.set(self.registers, index, number);
             }
         }
-        Ok(if change.bytes.is_empty() { Update::None } else { Update::Dense(change) })
+        Ok(if change.bytes.is_empty() { SketchUpdate::None } else { SketchUpdate::Dense(change) })
     }
 
-    fn sparse_with(self, seen: &[(usize, u8)]) -> Result<Update, EarlyExit> {
+    fn sparse_with(self, seen: &[(usize, u8)]) -> Result<SketchUpdate, EarlyExit> {
         let ends = [seen.first(), seen.last()].map(|end| end.map_or(0, |(index, _)| *index));
         let window = RewriteWindow::around(self.registers, ends).ok_or_else(damaged)?;
         let (rest, behind) = self.registers.split_at(window.bytes.end);
@@ -156,15 +156,15 @@ impl<'a> Sketch<'a> {
             at = end;
         }
         if !is_changed {
-            return Ok(Update::None);
+            return Ok(SketchUpdate::None);
         }
         if let Some(bytes) = runs.finish(behind) {
-            return Ok(Update::Whole(bytes));
+            return Ok(SketchUpdate::Whole(bytes));
         }
         let mut all = Registers::ZERO;
         self.merge_into(&mut all)?;
         seen.iter().for_each(|(index, number)| all.raise(*index, *number));
-        Ok(Update::Whole(encode(&all, true)))
+        Ok(SketchUpdate::Whole(encode(&all, true)))
     }
 
     /// Raises each register of `all` to at least its value in this sketch.

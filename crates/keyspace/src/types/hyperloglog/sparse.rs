@@ -24,7 +24,7 @@ const RUN_MAX: usize = 4;
 
 /// Consecutive registers with the same value.
 #[derive(Clone, Copy)]
-pub(super) struct Run {
+pub(super) struct RegisterRun {
     pub(super) number: u8,
     pub(super) length: usize,
     /// The size of the run's encoding.
@@ -33,7 +33,7 @@ pub(super) struct Run {
 
 /// The runs in `bytes`, without an incomplete one at the end.
 #[inline]
-pub(super) fn runs(bytes: &[u8]) -> impl Iterator<Item = Run> {
+pub(super) fn runs(bytes: &[u8]) -> impl Iterator<Item = RegisterRun> {
     let mut at = 0;
     std::iter::from_fn(move || {
         // The kinds of runs follow no pattern, so branches on them would be mispredicted.
@@ -42,7 +42,7 @@ pub(super) fn runs(bytes: &[u8]) -> impl Iterator<Item = Run> {
         let second = usize::from(bytes.get(at + 1).copied().unwrap_or(0));
         let (is_zero, is_long) = (first < 0x80, first >> 6 == 1);
         let short = usize::from(first & select(is_zero, 0x3f, 3));
-        let run = Run {
+        let run = RegisterRun {
             number: select(is_zero, 0, (first >> 2 & 0x1f) + 1),
             length: select(is_long, short << 8 | second, short) + 1,
             bytes: 1 + usize::from(is_long),
@@ -67,7 +67,7 @@ impl RewriteWindow {
         let whole = Self { bytes: 0..bytes.len(), index: 0 };
         let (mut window, mut is_canonical) = (Self { bytes: 0..bytes.len(), index: 0 }, true);
         let (mut at, mut index) = (0, 0);
-        let mut previous = Run { number: u8::MAX, length: 0, bytes: 0 };
+        let mut previous = RegisterRun { number: u8::MAX, length: 0, bytes: 0 };
         for run in runs(bytes) {
             (index < REGISTERS).then_some(())?;
             // An edge lies between two runs with different values. Runs never merge across an edge,

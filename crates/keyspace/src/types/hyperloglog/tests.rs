@@ -2,7 +2,7 @@
 
 use super::MERGE_RECORDS;
 use super::registers::Registers;
-use super::sketch::{self, REGISTERS, Sketch, Update};
+use super::sketch::{self, REGISTERS, Sketch, SketchUpdate};
 use crate::keyspace::ReadOutcome;
 use crate::store::chance::SplitMix;
 use crate::testing::{TestKeyspace, audit, play, show};
@@ -90,9 +90,9 @@ fn encoded_anew(bytes: &[u8], seen: &[(usize, u8)]) -> Vec<u8> {
 /// The sketch after a PFADD of `seen`; `None` if nothing has changed.
 fn updated(bytes: &[u8], seen: &[(usize, u8)]) -> Option<Vec<u8>> {
     match Sketch::parse(bytes).unwrap().with(seen.to_vec()).unwrap() {
-        Update::None => None,
-        Update::Whole(new) => Some(new),
-        Update::Dense(change) => {
+        SketchUpdate::None => None,
+        SketchUpdate::Whole(new) => Some(new),
+        SketchUpdate::Dense(change) => {
             let mut new = bytes.to_vec();
             change.bytes.iter().for_each(|(at, [byte])| new[*at] = *byte);
             Some(new)

@@ -10,11 +10,11 @@ use super::group::PendingEntry;
 use super::id::Range;
 use super::request::XreadArgs;
 use super::view::{Order, StreamView};
-use crate::context::awaited::{AwaitedType, BlockedOn};
+use crate::context::awaited::{AwaitedType, BlockCondition};
 use crate::context::reading::ReadContext;
 
 /// What XREAD or XREADGROUP waits for; `None` if it does not wait.
-pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
+pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockCondition> {
     let request = XreadArgs::parse(args, spec.name, spec.id == Id::Xreadgroup, true).ok()?;
     let (group, _) = request.group.unwrap_or_default();
     let kind = match request.claim_ms {
@@ -22,7 +22,7 @@ pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
         Some(idle_ms) => AwaitedType::EntriesOrIdle(group.into(), idle_ms),
     };
     let most = u64::try_from(request.count).unwrap_or(u64::MAX);
-    Some(BlockedOn { patience: request.patience?, kind, most })
+    Some(BlockCondition { patience: request.patience?, kind, most })
 }
 
 /// Returns the earliest delivery time among the pending entries of `group` that still exist.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
-use quorate_engine::engine::{OwnedRecord, Step, Visitor};
+use quorate_engine::engine::{OwnedRecord, StepCallback, Visitor};
 use quorate_engine::{Engine, EngineError, EngineStats, FoundValue, MemoryEngine, Reader, View};
 
 /// The number of records in a full leaf of the memory engine.
@@ -81,14 +81,14 @@ impl Reader for CountingEngine {
         self.engine.nth_back(from, to, before)
     }
 
-    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn count(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.engine.count(from, to, &mut || {
             self.add(0);
             step()
         })
     }
 
-    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+    fn sum(&self, from: &[u8], to: &[u8], step: StepCallback<'_>) -> Result<u64, EngineError> {
         self.engine.sum(from, to, &mut || {
             self.add(0);
             step()

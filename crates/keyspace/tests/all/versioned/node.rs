@@ -6,8 +6,10 @@ use quorate_api::versioned::{Refusal, Request};
 use quorate_api::{CommandId, OwnedArgs, OwnedCall, Reply, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory as _, MemoryEngine};
-use quorate_keyspace::snapshot::{Restore, export};
-use quorate_keyspace::{Access, CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget, ReadOutcome};
+use quorate_keyspace::snapshot::{SnapshotRestorer, export};
+use quorate_keyspace::{
+    CLUSTER_FORMAT, EntryContext, Keyspace, ReadBudget, ReadOutcome, RecordAccess,
+};
 use tempfile::TempDir;
 
 /// Buffers so small that most records are only on the disk.
@@ -79,7 +81,11 @@ impl Node {
     pub(crate) fn read_ahead(&mut self, call: &OwnedCall) -> bool {
         let (spec, args) = (call.spec, call.args.as_args());
         let mut needs = Vec::new();
-        self.keyspace.add_needs_of(&Access::Internal { command: spec.id, args }, 0, &mut needs);
+        self.keyspace.add_needs_of(
+            &RecordAccess::Internal { command: spec.id, args },
+            0,
+            &mut needs,
+        );
         if let Some(fetch) = self.keyspace.fetch(&needs) {
             assert!(self.keyspace.hold(fetch.run().into()).unwrap());
         }
@@ -120,7 +126,7 @@ impl Node {
     /// Returns a copy of this node on the memory engine, made by exporting and restoring a
     /// snapshot.
     pub(crate) fn restored(&self) -> Self {
-        let mut restore = Restore::new(Box::new(MemoryEngine::new()));
+        let mut restore = SnapshotRestorer::new(Box::new(MemoryEngine::new()));
         export(&*self.keyspace.view(), &mut |piece| {
             restore.feed(piece).unwrap();
             ControlFlow::Continue(())

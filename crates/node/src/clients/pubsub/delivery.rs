@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::directory::{
     CostCallback, SubscriberMatches, TopicDirectory, count_reply, lookup_steps,
 };
-use super::feed::Feed;
+use super::feed::OutgoingFeed;
 use super::gaps::MessageKind;
 use super::hub::{Hub, State};
 
@@ -44,7 +44,7 @@ fn budget(steps: usize) -> usize {
 }
 
 /// A callback that forwards a message published on this node to the other members.
-pub(super) type ForwardFn<'a> = &'a dyn Fn(&Message, &mut Feed);
+pub(super) type ForwardFn<'a> = &'a dyn Fn(&Message, &mut OutgoingFeed);
 
 /// Where a message was published. Only local messages are forwarded to the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Numbers the messages that this process publishes, and keeps them until every member has
 //! acknowledged them. [`super::sources`] is the receiving side.
 //!
-//! The messages of one event loop iteration form a [run](super::run). `PUBLISH` may be acknowledged
-//! while its run is still open, because the feed's end is only announced after all runs are sealed:
-//! if the process dies earlier, the other members disconnect their subscribers.
+//! The messages of one event loop iteration form a [batch](super::batch). `PUBLISH` may be
+//! acknowledged while its batch is still open, because the feed's end is only announced after all
+//! batches are sealed: if the process dies earlier, the other members disconnect their subscribers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -14,10 +14,10 @@ use quorate_api::buffers::Charge;
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_replica::Replica;
-use quorate_replica::frames::{Frame, MessageRun};
+use quorate_replica::frames::{Frame, MessageBatch};
 
+use super::batch::OpenBatch;
 use super::route::{Ack, AckRequest, ControlMessage, SenderPosition, next_hop, try_send};
-use super::run::OpenRun;
 use super::{millis, other_members};
 
 /// How long a message is kept for a member that does not acknowledge it.
@@ -27,7 +27,7 @@ const POOL_DIVISOR: usize = 4;
 /// Messages are relayed only to a member that has asked for them within this time. Otherwise every
 /// message for a dead member would be sent to a live one.
 const RELAY_TIME: Duration = Duration::from_secs(5);
-/// One call stops sending batches of messages (runs) to a member once it has sent this many
+/// One call stops sending batches to a member once it has sent this many
 /// messages.
 const BURST_MAX: u64 = 1024;
 
@@ -51,27 +51,27 @@ impl PeerProgress {
     }
 }
 
-/// A completed batch of consecutive messages (a run) in the backlog.
+/// A completed batch of consecutive messages in the backlog.
 #[derive(Debug)]
-struct SealedRun {
-    messages: MessageRun,
+struct SealedBatch {
+    messages: MessageBatch,
     numbers: Range<u64>,
     weight: usize,
-    /// When the run was sealed. No member has received any of its messages earlier.
+    /// When the batch was sealed. No member has received any of its messages earlier.
     at: Mono,
 }
 
 /// The sequence of messages that this process has published.
 #[derive(Debug, Default)]
-pub(super) struct Feed {
+pub(super) struct OutgoingFeed {
     /// A random, nonzero ID that distinguishes this process from other processes of the same
     /// member.
     id: u64,
     /// When this process started, if it is not the member's first process.
     restarted_at: Option<Mono>,
     /// The messages after `backlog`, which no member has been sent. Empty once the feed is closed.
-    open: OpenRun,
-    backlog: VecDeque<SealedRun>,
+    open: OpenBatch,
+    backlog: VecDeque<SealedBatch>,
     /// The number of the first message in `backlog`.
     first: u64,
     /// When the message before `first` was published.
@@ -85,26 +85,26 @@ pub(super) struct Feed {
     pub(super) has_old_members: bool,
 }
 
-impl Feed {
+impl OutgoingFeed {
     pub(super) fn new(id: u64, restarted_at: Option<Mono>, charge: Charge) -> Self {
         Self { id: id | 1, restarted_at, charge, ..Self::default() }
     }
 
     fn end(&self) -> u64 {
-        self.backlog.back().map_or(self.first, |run| run.numbers.end)
+        self.backlog.back().map_or(self.first, |batch| batch.numbers.end)
     }
 
-    /// Returns the index in the backlog of the first run that ends after the message `number`.
+    /// Returns the index in the backlog of the first batch that ends after the message `number`.
     fn index_of(&self, number: u64) -> usize {
-        self.backlog.partition_point(|run| run.numbers.end <= number)
+        self.backlog.partition_point(|batch| batch.numbers.end <= number)
     }
 
-    /// Returns true if the event loop must call [`Feed::flush`].
+    /// Returns true if the event loop must call [`OutgoingFeed::flush`].
     pub(super) fn needs_flush(&self) -> bool {
         self.open.count > 0 || self.has_unsent
     }
 
-    /// Appends `message`. The next [`Feed::flush`] sends it, unless it fills its run.
+    /// Appends `message`. The next [`OutgoingFeed::flush`] sends it, unless it fills its batch.
     pub(super) fn publish(&mut self, replica: &Replica, message: &Message) {
         if other_members(replica).next().is_none() {
             // There is no member to send to, but a node that is about to join may already have
@@ -119,7 +119,7 @@ impl Feed {
         }
     }
 
-    /// Moves the open run to the backlog, and sends it to the other members. The backlog's limit
+    /// Moves the open batch to the backlog, and sends it to the other members. The backlog's limit
     /// applies only afterwards, so a burst loses nothing while the links have space.
     fn seal(&mut self, replica: &Replica) {
         if self.open.count == 0 {
@@ -127,7 +127,7 @@ impl Feed {
         }
         let (numbers, weight) = (self.end()..self.end() + self.open.count, self.open.weight);
         let (messages, at) = (self.open.take(), replica.now());
-        self.backlog.push_back(SealedRun { messages, numbers, weight, at });
+        self.backlog.push_back(SealedBatch { messages, numbers, weight, at });
         self.charge.set(self.charge.bytes() + weight);
         other_members(replica).for_each(|node| self.send(replica, node));
         let pool = self.charge.account().pool();
@@ -144,24 +144,24 @@ impl Feed {
         self.forget_acks();
     }
 
-    /// Makes [`Feed::close`] wait for new acknowledgements, because messages were added after the
-    /// feed was closed.
+    /// Makes [`OutgoingFeed::close`] wait for new acknowledgements, because messages were added
+    /// after the feed was closed.
     fn forget_acks(&mut self) {
         self.receivers.values_mut().for_each(|receiver| receiver.last_ack = None);
     }
 
-    /// Drops the oldest runs while `should_drop` returns true for them.
-    fn drop_while(&mut self, should_drop: impl Fn(&Self, &SealedRun) -> bool) {
-        while self.backlog.front().is_some_and(|run| should_drop(self, run))
-            && let Some(run) = self.backlog.pop_front()
+    /// Drops the oldest batches while `should_drop` returns true for them.
+    fn drop_while(&mut self, should_drop: impl Fn(&Self, &SealedBatch) -> bool) {
+        while self.backlog.front().is_some_and(|batch| should_drop(self, batch))
+            && let Some(batch) = self.backlog.pop_front()
         {
-            self.charge.set(self.charge.bytes() - run.weight);
-            (self.first, self.dropped_at) = (run.numbers.end, run.at);
+            self.charge.set(self.charge.bytes() - batch.weight);
+            (self.first, self.dropped_at) = (batch.numbers.end, batch.at);
         }
     }
 
-    /// Sends the next runs (batches of published messages) to the member `to`, while its link has
-    /// space. The first run may start with messages that the member already has.
+    /// Sends the next batches to the member `to`, while its link has
+    /// space. The first batch may start with messages that the member already has.
     fn send(&mut self, replica: &Replica, to: NodeId) {
         let (from, feed, end) = (replica.node(), self.id, self.end());
         let receiver = self.receivers.entry(to).or_default();
@@ -173,25 +173,26 @@ impl Feed {
         let Some(hop) = direct.or_else(|| next_hop(replica, to, receiver.detour(replica))) else {
             return;
         };
-        // Usually only the last run is unsent, which needs no search.
+        // Usually only the last batch is unsent, which needs no search.
         let start = match self.backlog.back() {
             Some(last) if last.numbers.start <= receiver.sent => self.backlog.len() - 1,
-            _ => self.backlog.partition_point(|run| run.numbers.end <= receiver.sent),
+            _ => self.backlog.partition_point(|batch| batch.numbers.end <= receiver.sent),
         };
         let burst_end = receiver.sent + BURST_MAX;
-        for run in self.backlog.range(start..).take_while(|run| run.numbers.start < burst_end) {
-            let first = run.numbers.start;
-            let frame = Frame::FeedRun { from, to, feed, first, run: run.messages.clone() };
+        for batch in self.backlog.range(start..).take_while(|batch| batch.numbers.start < burst_end)
+        {
+            let first = batch.numbers.start;
+            let frame = Frame::FeedBatch { from, to, feed, first, batch: batch.messages.clone() };
             if !try_send(replica, hop, &frame) {
                 return;
             }
-            receiver.sent = run.numbers.end;
+            receiver.sent = batch.numbers.end;
         }
         self.has_unsent |= receiver.sent < end;
     }
 
-    /// Sends the open run, and continues to send a long backlog. Returns true if another iteration
-    /// is needed.
+    /// Sends the open batch, and continues to send a long backlog. Returns true if another
+    /// iteration is needed.
     #[inline]
     pub(super) fn flush(&mut self, replica: &Replica) -> bool {
         let has_unsent = std::mem::take(&mut self.has_unsent);
@@ -206,11 +207,11 @@ impl Feed {
     /// Handles an acknowledgement from the member `from`.
     pub(super) fn on_ack(&mut self, replica: &Replica, from: NodeId, ack: Ack) {
         let now = replica.now();
-        let is_older = |run: &SealedRun| millis(now.since(run.at)) > ack.uptime_ms;
+        let is_older = |batch: &SealedBatch| millis(now.since(batch.at)) > ack.uptime_ms;
         let unwanted = match ack.feed {
             0 => {
                 let wanted = self.backlog.get(self.backlog.partition_point(is_older));
-                wanted.map_or(self.end(), |run| run.numbers.start)
+                wanted.map_or(self.end(), |batch| batch.numbers.start)
             }
             feed if feed == self.id => ack.next.min(self.end()),
             _ => 0,
@@ -237,7 +238,7 @@ impl Feed {
         let position = SenderPosition {
             feed: self.id,
             first,
-            skipped_age_ms: age_ms(skipped.map_or(self.dropped_at, |run| run.at)),
+            skipped_age_ms: age_ms(skipped.map_or(self.dropped_at, |batch| batch.at)),
             sent: receiver.map_or(0, |it| it.sent),
             restart_age_ms: self.restarted_at.map(age_ms),
             end: self.is_closed.then(|| self.end()),
@@ -255,7 +256,7 @@ impl Feed {
         let acked = |node| self.receivers.get(&node).map_or(0, |it| it.acked);
         let needed = other_members(replica).map(acked).min().unwrap_or(0);
         let now = replica.now();
-        self.drop_while(|_, run| run.numbers.end <= needed || now.since(run.at) > RETENTION);
+        self.drop_while(|_, batch| batch.numbers.end <= needed || now.since(batch.at) > RETENTION);
         self.has_unsent = true;
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::rc::Rc;
 use std::task::Waker;
 
-use quorate_api::buffers::{Account, Charge, Consumer, Pool};
+use quorate_api::buffers::{Account, Charge, Pool, SharedBufferKind};
 use quorate_api::{Delivery, Error, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_consensus::NodeId;
 use quorate_env::tasks::{Job, Lane, Tasks};
@@ -16,10 +16,10 @@ use quorate_replica::{PubSubQueryFn, SubscriberCounts};
 use super::delivery::Queue;
 use super::directory::TopicDirectory;
 use super::event_buffer::EventBuffer;
-use super::feed::Feed;
+use super::feed::OutgoingFeed;
 use super::gaps::MessageKind;
-use super::key_events::SubscriberDemand;
-use super::mailbox::{SubscriberQueue, UnreadBytes};
+use super::key_events::KeyEventInterest;
+use super::mailbox::{SubscriberQueue, UnreadBytesAccount};
 use super::reports::PendingReports;
 use super::root_hub::RootHub;
 use super::sources::PeerFeeds;
@@ -53,7 +53,7 @@ pub(super) struct State {
     counts: TopicCounts,
     /// The memory of all subscriptions, in the buffer pool.
     subscriptions: Charge,
-    pub(super) unread: UnreadBytes,
+    pub(super) unread: UnreadBytesAccount,
     /// The account in the buffer pool for `published` and `arrived`.
     pub(super) queued: Account,
     /// Undelivered messages that were published on this node.
@@ -77,7 +77,7 @@ pub(super) struct State {
     full_syncs: BTreeMap<NodeId, Option<Topic>>,
     /// Members that have missed a subscriber count update because their link was full.
     out_of_sync: BTreeSet<NodeId>,
-    pub(super) feed: Feed,
+    pub(super) feed: OutgoingFeed,
     pub(super) sources: PeerFeeds,
     /// The boot time at the last tick.
     pub(super) now: Mono,
@@ -89,7 +89,7 @@ pub(super) struct State {
     pub(super) root: Option<RootHub>,
     /// The shard's recent keyspace events. Empty unless this member belongs to a shard.
     pub(super) event_buffer: EventBuffer,
-    pub(super) demand: SubscriberDemand,
+    pub(super) demand: KeyEventInterest,
     /// Wakes the node's event loop.
     waker: Option<Waker>,
 }
@@ -99,15 +99,15 @@ pub(super) struct State {
 pub(crate) struct Hub(pub(super) Rc<RefCell<State>>);
 
 /// Topics, each with its number of subscribers on one node.
-pub(super) type Counts = Vec<(Topic, usize)>;
+pub(super) type TopicSubscribers = Vec<(Topic, usize)>;
 
 /// The subscriber counts to send to the other members in one event loop iteration.
 #[derive(Debug, Default)]
 pub(super) struct SubscriptionUpdates {
-    pub(super) changes: Counts,
+    pub(super) changes: TopicSubscribers,
     /// For each member that needs the complete list of counts: whether this is the first batch of
     /// the list, and the batch.
-    pub(super) full_syncs: BTreeMap<NodeId, (bool, Counts)>,
+    pub(super) full_syncs: BTreeMap<NodeId, (bool, TopicSubscribers)>,
 }
 
 impl State {
@@ -185,9 +185,9 @@ impl Hub {
     /// Creates a hub whose messages count in `pool`.
     pub(super) fn new(pool: &Pool) -> Self {
         Self(Rc::new(RefCell::new(State {
-            unread: UnreadBytes(pool.account_of(Consumer::UnreadMessages)),
-            queued: pool.account_of(Consumer::QueuedMessages),
-            subscriptions: pool.account_of(Consumer::Subscriptions).charge(0),
+            unread: UnreadBytesAccount(pool.account_of(SharedBufferKind::UnreadMessages)),
+            queued: pool.account_of(SharedBufferKind::QueuedMessages),
+            subscriptions: pool.account_of(SharedBufferKind::Subscriptions).charge(0),
             ..State::default()
         })))
     }
@@ -196,7 +196,7 @@ impl Hub {
     pub(crate) fn start(env: &Env, pool: &Pool, node: NodeId) -> Self {
         let (hub, now, is_member) = (Self::new(pool), env.clock.boottime(), node.0 != 0);
         let mut state = hub.0.borrow_mut();
-        state.feed = Feed::new(
+        state.feed = OutgoingFeed::new(
             env.rng.next_u64(),
             is_member.then(|| env.clock.now()),
             state.queued.charge(0),
@@ -335,7 +335,7 @@ impl Hub {
         let mut updates = SubscriptionUpdates { changes, full_syncs: BTreeMap::new() };
         full_syncs.retain(|node, last| {
             let rows = directory.own.after(last.as_ref()).take(ITERATION_TOPICS);
-            let counts: Counts = rows.map(|row| (row.topic.clone(), row.count)).collect();
+            let counts: TopicSubscribers = rows.map(|row| (row.topic.clone(), row.count)).collect();
             let is_first = last.is_none();
             *last = counts.get(ITERATION_TOPICS - 1).map(|(topic, _)| topic.clone());
             updates.full_syncs.insert(*node, (is_first, counts));

@@ -69,16 +69,16 @@ impl KeyEvent<'_> {
 
 /// Tracks whether any subscription on this node could match a keyspace notification.
 #[derive(Default)]
-pub(super) struct SubscriberDemand {
+pub(super) struct KeyEventInterest {
     topics: usize,
     /// In a sharded cluster, announces the time since which this node has had a subscription that
     /// could match keyspace notifications, or `None` while it has none.
-    since: Option<DemandSender>,
+    since: Option<InterestSender>,
 }
 
-type DemandSender = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
+type InterestSender = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
 
-impl SubscriberDemand {
+impl KeyEventInterest {
     /// Records that `topic` has gained its first subscriber (`is_subscribed`) or lost its last one.
     pub(super) fn count(&mut self, topic: &Topic, is_subscribed: bool) {
         if MessageKind::KeyEvents.reaches(topic) {

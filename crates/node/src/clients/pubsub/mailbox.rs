@@ -22,9 +22,10 @@ const HELD_BYTES_MIN: usize = 1024;
 
 /// The account in the buffer pool for the messages that this node's subscribers have yet to read.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UnreadBytes(pub(super) Account);
+pub(super) struct UnreadBytesAccount(pub(super) Account);
 
-/// A payload that keeps its message counted in [`UnreadBytes`] until the last reference is dropped.
+/// A payload that keeps its message counted in [`UnreadBytesAccount`] until the last reference is
+/// dropped.
 struct CountedPayload {
     payload: Bytes,
     _charge: Charge,
@@ -54,7 +55,7 @@ impl Drop for UnsentPayload {
     }
 }
 
-impl UnreadBytes {
+impl UnreadBytesAccount {
     pub(super) fn bytes(&self) -> usize {
         self.0.bytes()
     }
@@ -100,7 +101,7 @@ fn weight(delivery: &Delivery) -> usize {
 }
 
 impl SubscriberQueue {
-    pub(super) fn new(unread: &UnreadBytes, since: Mono) -> Self {
+    pub(super) fn new(unread: &UnreadBytesAccount, since: Mono) -> Self {
         Self {
             deliveries: RefCell::default(),
             bytes: Cell::new(0),

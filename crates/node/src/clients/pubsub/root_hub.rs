@@ -31,10 +31,10 @@ const FLUSH_MESSAGES_MAX: usize = 256;
 
 /// A thread-safe handle through which shard members use the root group's pub/sub hub.
 #[derive(Clone, Debug, Default)]
-pub struct RootHub(Arc<Mutex<Shared>>);
+pub struct RootHub(Arc<Mutex<RootHubState>>);
 
 #[derive(Debug, Default)]
-pub(super) struct Shared {
+pub(super) struct RootHubState {
     /// A copy of the cluster's subscriber counts, as of the root group's last event loop iteration.
     pub(super) directory: TopicDirectory,
     /// The total size of the keyspace events that this node's shard members have buffered.
@@ -48,7 +48,7 @@ pub(super) struct Shared {
     waker: Option<Waker>,
 }
 
-impl Shared {
+impl RootHubState {
     /// Appends a message. Returns false if the queue is full.
     fn push(&mut self, message: Message, publisher: Option<Publisher>) -> bool {
         let (account, bytes) = (self.charge.account(), self.charge.bytes() + message.weight());
@@ -64,10 +64,13 @@ impl Shared {
 
 impl RootHub {
     fn new(account: &Account) -> Self {
-        Self(Arc::new(Mutex::new(Shared { charge: account.charge(0), ..Shared::default() })))
+        Self(Arc::new(Mutex::new(RootHubState {
+            charge: account.charge(0),
+            ..RootHubState::default()
+        })))
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, RootHubState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -156,7 +159,12 @@ impl Hub {
     }
 
     #[inline(never)]
-    fn publish_queued(&self, mut shared: MutexGuard<'_, Shared>, replica: &Replica, max: usize) {
+    fn publish_queued(
+        &self,
+        mut shared: MutexGuard<'_, RootHubState>,
+        replica: &Replica,
+        max: usize,
+    ) {
         let count = shared.messages.len().min(max);
         let taken = Vec::from_iter(shared.messages.drain(..count));
         let rest = shared.charge.bytes() - taken.iter().map(|(it, _)| it.weight()).sum::<usize>();
@@ -183,7 +191,7 @@ impl Hub {
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::buffers::{Consumer, Pool};
+    use quorate_api::buffers::{Pool, SharedBufferKind};
 
     use super::*;
     use crate::clients::pubsub::tests::message;
@@ -197,6 +205,6 @@ mod tests {
         let shared = hub.lock();
         assert_eq!((shared.messages.len(), shared.lost), (4, 1));
         assert_eq!(pool.used(), shared.messages.iter().map(|(it, _)| it.weight()).sum());
-        assert_eq!(pool.take_refusals(), [Consumer::QueuedMessages]);
+        assert_eq!(pool.take_refusals(), [SharedBufferKind::QueuedMessages]);
     }
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, Wake, Waker};
 
-use quorate_api::buffers::{Consumer, Pool};
+use quorate_api::buffers::{Pool, SharedBufferKind};
 use quorate_api::channels::PubSubQuery;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::{Error, OwnedArgs, Reply, Subscriber, TopicCounts, TopicKind, glob};
 
 use super::delivery::{ITERATION_STEPS, SEARCH_STEPS_MAX};
-use super::hub::{Counts, ITERATION_TOPICS};
+use super::hub::{ITERATION_TOPICS, TopicSubscribers};
 use super::*;
 
 #[derive(Default)]
@@ -183,7 +183,7 @@ fn a_raised_pubsub_output_limit_lets_a_slow_subscriber_exceed_the_buffer_pool_li
     assert_eq!(pool.take_refusals(), []);
     hub.publish(message("a", payload));
     assert!(slow.is_cut_off());
-    assert_eq!(pool.take_refusals(), [Consumer::UnreadMessages]);
+    assert_eq!(pool.take_refusals(), [SharedBufferKind::UnreadMessages]);
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn a_channel_is_matched_only_against_patterns_with_a_matching_literal_prefix() {
     hub.receive_counts(
         NodeId(2),
         true,
-        &all.into_iter().map(|topic| (topic, 2)).collect::<Counts>(),
+        &all.into_iter().map(|topic| (topic, 2)).collect::<TopicSubscribers>(),
     );
     for team in 0..100 {
         let told = hub.start_publish(message(&format!("chat#/team{team}#talk"), "hello"));
@@ -482,7 +482,7 @@ fn a_message_for_which_the_queue_has_no_space_is_refused() {
             responses,
             [.., PubSubReply::Later(_), PubSubReply::Now(Err(Error::Overloaded { .. }))]
         ));
-        assert_eq!(pool.take_refusals(), [Consumer::QueuedMessages]);
+        assert_eq!(pool.take_refusals(), [SharedBufferKind::QueuedMessages]);
     }
 }
 

@@ -6,12 +6,12 @@ use quorate_api::versioned::KeyRange;
 /// The exclusive upper bound of a key interval. The derived ordering relies on the order of the
 /// variants: an unbounded end sorts last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum End {
+pub(super) enum UpperBound {
     Excluded(Bytes),
     Unbounded,
 }
 
-impl End {
+impl UpperBound {
     pub(super) fn is_above(&self, key: &[u8]) -> bool {
         match self {
             Self::Excluded(end) => key < &**end,
@@ -24,17 +24,18 @@ impl End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Interval {
     pub(super) start: Bytes,
-    pub(super) end: End,
+    pub(super) end: UpperBound,
 }
 
 impl Interval {
-    pub(super) const ALL: Self = Self { start: Bytes::new(), end: End::Unbounded };
+    pub(super) const ALL: Self = Self { start: Bytes::new(), end: UpperBound::Unbounded };
 
     /// Converts `range` to an interval. The keys are copied, because they would otherwise keep the
     /// connection's receive buffer in memory.
     pub(super) fn of(range: &KeyRange) -> Self {
-        let end =
-            range.end().map_or(End::Unbounded, |end| End::Excluded(Bytes::copy_from_slice(&end)));
+        let end = range.end().map_or(UpperBound::Unbounded, |end| {
+            UpperBound::Excluded(Bytes::copy_from_slice(&end))
+        });
         Self { start: Bytes::copy_from_slice(&range.key), end }
     }
 
@@ -43,8 +44,8 @@ impl Interval {
         let zero = Bytes::from_static(&[0]);
         let key = if self.start.is_empty() { zero.clone() } else { self.start.clone() };
         match &self.end {
-            End::Excluded(end) => KeyRange { key, range_end: end.clone() },
-            End::Unbounded => KeyRange { key, range_end: zero },
+            UpperBound::Excluded(end) => KeyRange { key, range_end: end.clone() },
+            UpperBound::Unbounded => KeyRange { key, range_end: zero },
         }
     }
 
@@ -71,7 +72,7 @@ impl Interval {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let end_bytes = if let End::Excluded(end) = &self.end { end.len() } else { 0 };
+        let end_bytes = if let UpperBound::Excluded(end) = &self.end { end.len() } else { 0 };
         self.start.len() + end_bytes
     }
 }

@@ -28,9 +28,9 @@ use std::rc::Rc;
 use std::task::Waker;
 use std::time::Duration;
 
-use quorate_api::buffers::{Charge, Consumer, Pool};
+use quorate_api::buffers::{Charge, Pool, SharedBufferKind};
 use quorate_api::limits::KEY_BYTES_MAX;
-use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest};
+use quorate_api::versioned::watch::{WatchId, WatchNotification, WatchRefusal, WatchRequest};
 use quorate_env::Mono;
 
 pub(crate) use self::delivery::PollResult;
@@ -99,7 +99,7 @@ struct Watcher {
     /// covers only its own key range.
     needs_own_read: bool,
     /// The final notification to send, if the watcher cannot continue.
-    end: Option<Box<Notice>>,
+    end: Option<Box<WatchNotification>>,
 }
 
 #[derive(Default)]
@@ -175,7 +175,7 @@ pub(crate) struct Table {
 
 impl Table {
     pub(super) fn new(history_time: Duration, progress_interval: Duration, pool: &Pool) -> Self {
-        let charge = pool.account_of(Consumer::Watchers).charge(0);
+        let charge = pool.account_of(SharedBufferKind::Watchers).charge(0);
         Self { history_time, progress_interval, charge, ..Self::default() }
     }
 
@@ -313,7 +313,8 @@ impl Table {
             has_had_events: false,
             wants_progress: false,
             needs_own_read: false,
-            end: is_compacted.then(|| Box::new(Notice::Compacted { id, compact_revision })),
+            end: is_compacted
+                .then(|| Box::new(WatchNotification::Compacted { id, compact_revision })),
         };
         stream.watchers.insert(id, watcher);
         stream.starting.insert(serial, id);

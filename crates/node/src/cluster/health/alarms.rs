@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use quorate_api::alarm::{Alarm, AlarmKind, AlarmKinds, AlarmScope};
 use quorate_api::backup::BackupStatus;
-use quorate_api::buffers::{Consumer, Pool};
+use quorate_api::buffers::{Pool, SharedBufferKind};
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_replica::Replica;
@@ -74,7 +74,7 @@ impl Debounce {
 
 /// Tracks whether one kind of alarm was last logged as raised or as ended.
 #[derive(Clone, Copy, Debug, Default)]
-struct LogState {
+struct LoggedAlarmState {
     is_raised: bool,
     /// The time of the last check at which the alarm was active.
     raised_at: Option<Mono>,
@@ -82,7 +82,7 @@ struct LogState {
     clear_delay: Duration,
 }
 
-impl LogState {
+impl LoggedAlarmState {
     /// Records the alarm's current state. Returns true if the caller should log a state change.
     fn update(&mut self, is_raised: bool, now: Mono) -> bool {
         let clear_for = self.raised_at.map_or(Duration::MAX, |at| now.since(at));
@@ -101,13 +101,13 @@ impl LogState {
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
     next_check: Mono,
-    kinds: BTreeMap<AlarmKind, (Debounce, LogState)>,
+    kinds: BTreeMap<AlarmKind, (Debounce, LoggedAlarmState)>,
     raised: Vec<Alarm>,
     /// The lowest `max-memory` among the members at the previous alarm check.
     memory_limit: u64,
     /// For each use of the buffer pool, when its limit last caused a client to be rejected. Entries
     /// expire after [`REFUSAL_HOLD_TIME`].
-    refusals: BTreeMap<Consumer, Mono>,
+    refusals: BTreeMap<SharedBufferKind, Mono>,
 }
 
 /// Returns the alarm conditions that currently hold on this node, before debouncing.
@@ -303,23 +303,23 @@ mod tests {
     #[test]
     fn each_exceeded_buffer_limit_is_logged_once_and_stays_in_the_alarm_five_minutes() {
         let (mut alarms, pool) = (Alarms::default(), Pool::default());
-        let mut check = |second, refusing: Option<Consumer>| {
+        let mut check = |second, refusing: Option<SharedBufferKind>| {
             refusing.into_iter().for_each(|it| pool.account_of(it).note_refusal());
             let names = alarms.note_refusals(&pool, at(second));
             let log_state = &mut alarms.kinds.entry(AlarmKind::BuffersFull).or_default().1;
             (log_state.update(!names.is_empty(), at(second)), names)
         };
-        assert_eq!(check(0, Some(Consumer::Watchers)), (true, vec!["watchers"]));
-        assert_eq!(check(1, Some(Consumer::Watchers)), (false, vec!["watchers"]));
+        assert_eq!(check(0, Some(SharedBufferKind::Watchers)), (true, vec!["watchers"]));
+        assert_eq!(check(1, Some(SharedBufferKind::Watchers)), (false, vec!["watchers"]));
         let both = vec!["subscriptions", "watchers"];
-        assert_eq!(check(2, Some(Consumer::Subscriptions)), (true, both));
+        assert_eq!(check(2, Some(SharedBufferKind::Subscriptions)), (true, both));
         assert_eq!(check(301, None), (false, vec!["subscriptions"]));
         assert_eq!(check(400, None), (true, vec![]));
     }
 
     #[test]
     fn an_alarm_that_comes_and_goes_does_not_flood_the_log() {
-        let mut log_state = LogState::default();
+        let mut log_state = LoggedAlarmState::default();
         let is_raised = |now: u64| (now < 1000 && now % 10 == 5) || now == 2000;
         let lines = (0..3000).filter(|now| log_state.update(is_raised(*now), at(*now)));
         assert_eq!(Vec::from_iter(lines), [5, 6, 15, 995 + 60, 2000, 2001]);

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! "QUORBKUP" | format u32 | header length u32 | header crc32c u32 | header
-//! { length u32 | raw length u32 | crc32c u32 of the bytes, salted by the block's number | zstd frame } ...
-//! 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw bytes u64
+//! { length u32 | raw length u32 | crc32c u32 of the bytes, salted by the block's number | zstd
+//! frame } ... 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw
+//! bytes u64
 //! ```
 //!
 //! Numbers outside the header are little endian. The header consists of varints: kind, cluster,
@@ -256,7 +257,7 @@ impl BlockWriter {
 pub struct BlockReader<'a> {
     input: Box<dyn Read + 'a>,
     contents: TableOfContents,
-    part: PartState,
+    part: PartReadProgress,
     raw_bytes: u64,
     file_bytes: u64,
     zstd: zstd::bulk::Decompressor<'static>,
@@ -264,7 +265,7 @@ pub struct BlockReader<'a> {
 
 /// The read progress within one group's part of a backup. An unsharded backup has a single part.
 #[derive(Default)]
-struct PartState {
+struct PartReadProgress {
     shard: ShardId,
     header: Header,
     blocks: u64,
@@ -298,7 +299,7 @@ impl<'a> BlockReader<'a> {
         let mut block_reader = Self {
             input: Box::new(input),
             contents: TableOfContents::default(),
-            part: PartState::default(),
+            part: PartReadProgress::default(),
             raw_bytes: 0,
             file_bytes: 0,
             zstd: zstd::bulk::Decompressor::new()?,
@@ -338,7 +339,7 @@ impl<'a> BlockReader<'a> {
     /// contents.
     fn begin_part(&mut self, shard: ShardId) -> Result<(), BackupError> {
         assert!(shard.0 <= self.contents.count(), "reading stops after the last listed shard");
-        self.part = PartState { shard, ..PartState::default() };
+        self.part = PartReadProgress { shard, ..PartReadProgress::default() };
         let (TableOfContents { header, .. }, kind) =
             self.read_header().map_err(|it| self.add_shard_name(it))?;
         if kind != Kind::State || !self.contents.matches_part(shard, &header) {

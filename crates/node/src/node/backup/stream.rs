@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_api::{Api as _, Backup, Consistency, Error, OwnedCall};
 use quorate_engine::{EngineError, View};
 use quorate_env::tasks::Job;
-use quorate_keyspace::snapshot::Export;
+use quorate_keyspace::snapshot::SnapshotExporter;
 use quorate_replica::{FatalError, Replica};
 use tokio::sync::{mpsc, oneshot};
 
@@ -84,7 +84,7 @@ impl ConsumerKind {
 /// The state of a backup that is being streamed.
 pub(super) struct BackupStream {
     reader: ConsumerKind,
-    export: Export,
+    export: SnapshotExporter,
     block_writer: BlockWriter,
     /// Bytes that have been serialized from the view but not yet compressed.
     raw: Vec<u8>,
@@ -100,7 +100,7 @@ impl BackupStream {
         reader: ConsumerKind,
     ) -> io::Result<(Self, Bytes)> {
         let (block_writer, first_chunk) = BlockWriter::new(header, Kind::State)?;
-        let export = Export::new(view);
+        let export = SnapshotExporter::new(view);
         let source =
             Self { reader, export, block_writer, raw: Vec::new(), exported: false, ended: false };
         Ok((source, first_chunk.into()))

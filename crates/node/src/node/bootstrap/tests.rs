@@ -17,10 +17,10 @@ fn info(number: u64) -> NodeInfo {
     }
 }
 
-fn seen(infos: &[NodeInfo]) -> Vec<Responder> {
+fn seen(infos: &[NodeInfo]) -> Vec<ProbedNode> {
     infos
         .iter()
-        .map(|info| Responder { addr: info.peer_addr.clone(), info: info.clone() })
+        .map(|info| ProbedNode { addr: info.peer_addr.clone(), info: info.clone() })
         .collect()
 }
 

@@ -19,7 +19,7 @@ use quorate_consensus::{CommittedEntry, NodeId};
 use crate::state::error::ApplyError;
 use crate::state::machine::{ApplyOutput, ReplyDestination, StateMachine};
 
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::commands::write::batch::PendingWrites;
 use crate::context::local::ReplicaContext;
 use crate::context::session::{Stopwatch, bytes_of};
@@ -55,7 +55,7 @@ pub(crate) fn apply_on_lane(
             // budget.
             machine.keyspace_mut().take_spent();
         }
-        CommandJob::AppliedOnLane(Box::new(LongEntryResult {
+        CommandJobResult::AppliedOnLane(Box::new(LongEntryResult {
             machine,
             entry,
             answers: kept.answers,

@@ -10,12 +10,12 @@ mod seen_keys;
 use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{CommittedEntry, EntryBody, Index};
-use quorate_engine::{FetchJob, Prefetch};
-use quorate_keyspace::{Access, EntryContext, FetchedRecords, Keyspace, reads_elements};
+use quorate_engine::{FetchJob, PrefetchRequest};
+use quorate_keyspace::{EntryContext, FetchedRecords, Keyspace, RecordAccess, reads_elements};
 
 use self::seen_keys::SeenKeys;
 use crate::commands::apply::queue::ApplyQueue;
-use crate::commands::jobs::{CommandJob, PrefetchReason};
+use crate::commands::jobs::{CommandJobResult, PrefetchReason};
 use crate::commands::write::batch::PendingWrites;
 use crate::commands::write::cleaning::CleanupScheduler;
 use crate::context::local::ReplicaContext;
@@ -35,7 +35,7 @@ const ELEMENTS_MIN: u64 = 8192;
 #[derive(Default)]
 pub(super) struct ReadSet {
     /// The records to prefetch. The list is valid until the databases are swapped or flushed.
-    needs: Vec<Prefetch>,
+    needs: Vec<PrefetchRequest>,
     placement: [u32; DATABASES as usize],
     timestamp_ms: u64,
     housekeep: Option<CleanupParams>,
@@ -53,14 +53,14 @@ pub(super) struct ReadSet {
 }
 
 impl ReadSet {
-    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, seen: &mut SeenKeys) {
+    fn add(&mut self, keyspace: &Keyspace, access: &RecordAccess<'_>, seen: &mut SeenKeys) {
         if access.identity().is_some_and(|(key, usage)| !seen.insert(key, usage)) {
             return;
         }
         let before = self.needs.len();
         keyspace.add_needs_of(access, self.timestamp_ms, &mut self.needs);
         match *access {
-            Access::Key { command, .. } => {
+            RecordAccess::Key { command, .. } => {
                 let (earlier, added) = self.needs.split_at(before);
                 let Some(record) = added.last() else { return };
                 // Consecutive commands such as HSET and EXPIRE often use the same key.
@@ -72,8 +72,8 @@ impl ReadSet {
                 };
                 self.collections.extend(reads_elements(command).then_some(index));
             }
-            Access::Internal { command, .. } => self.has_versioned |= reads_elements(command),
-            Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => {}
+            RecordAccess::Internal { command, .. } => self.has_versioned |= reads_elements(command),
+            RecordAccess::Read { .. } | RecordAccess::Watch { .. } | RecordAccess::Once { .. } => {}
         }
     }
 
@@ -84,7 +84,7 @@ impl ReadSet {
         let mut searches = false;
         if self.has_versioned {
             accesses_of(entry, &[], &mut |access| {
-                if let Access::Internal { command, args } = access {
+                if let RecordAccess::Internal { command, args } = access {
                     searches = searches || keyspace.reads_unnamed_records(command, args);
                 }
             });
@@ -106,10 +106,10 @@ struct CleanupParams {
 fn accesses_of(
     bytes: &[u8],
     placed: &[BatchReads],
-    access: &mut dyn FnMut(Access<'_>),
+    access: &mut dyn FnMut(RecordAccess<'_>),
 ) -> Option<CleanupParams> {
     for (_, placed) in placed {
-        placed.wanted_keys(&mut |db, key| access(Access::Read { db, key }));
+        placed.wanted_keys(&mut |db, key| access(RecordAccess::Read { db, key }));
     }
     let Ok((timestamp_ms, _, mut parts)) = PartDecoder::of_entry(bytes, Vec::new()) else {
         return None;
@@ -121,22 +121,22 @@ fn accesses_of(
             if command.spec.flags.has(Flags::INTERNAL)
                 || matches!(command.spec.family, Family::Versioned | Family::Search)
             {
-                access(Access::Internal { command: command.spec.id, args });
+                access(RecordAccess::Internal { command: command.spec.id, args });
             }
             for at in command.spec.key_positions(args) {
                 let (db, command) = (command.db, command.spec.id);
-                access(Access::Key { db, command, args, at });
+                access(RecordAccess::Key { db, command, args, at });
             }
         }
         match part {
             Part::Transaction { watches, .. } => {
                 for watch in &watches {
-                    access(Access::Watch { db: watch.db, key: &watch.key });
+                    access(RecordAccess::Watch { db: watch.db, key: &watch.key });
                 }
             }
 
             Part::Once { client, sequence, .. } => {
-                access(Access::Once { client: parts.client(client), sequence });
+                access(RecordAccess::Once { client: parts.client(client), sequence });
             }
             Part::Housekeep(limits) => {
                 housekeep = Some(CleanupParams { timestamp_ms, limits });
@@ -244,7 +244,7 @@ fn fetch_for(
     read_set.fetching = fetches.len();
     for fetch in fetches {
         on.read_elsewhere(move || {
-            CommandJob::KeysRead(index, fetch.run().into(), PrefetchReason::Later)
+            CommandJobResult::KeysRead(index, fetch.run().into(), PrefetchReason::Later)
         });
     }
     read_set
@@ -292,7 +292,7 @@ fn fetch_missing(
     }
     if let Some(fetch) = on.machine.keyspace_mut().fetch(&read_set.needs) {
         on.read_elsewhere(move || {
-            CommandJob::KeysRead(index, fetch.run().into(), PrefetchReason::Now)
+            CommandJobResult::KeysRead(index, fetch.run().into(), PrefetchReason::Now)
         });
         return false;
     }
@@ -306,7 +306,7 @@ fn fetch_missing(
         on.read_elsewhere(move || {
             // An error is ignored here: applying the entry meets it again, and reports it.
             let (_failure, fetched) = dry_run.run(|state| run_entry(state, &bytes));
-            CommandJob::KeysRead(index, fetched, PrefetchReason::Now)
+            CommandJobResult::KeysRead(index, fetched, PrefetchReason::Now)
         });
         return false;
     }
@@ -320,7 +320,7 @@ fn fetch_missing(
     let CleanupLimits { expire_max, clear_max, indexing } = limits;
     on.read_elsewhere(move || {
         let fetched = dry_run.housekeep(timestamp_ms, expire_max, clear_max, indexing);
-        CommandJob::KeysRead(index, fetched, PrefetchReason::Now)
+        CommandJobResult::KeysRead(index, fetched, PrefetchReason::Now)
     });
     false
 }

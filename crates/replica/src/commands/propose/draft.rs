@@ -12,7 +12,7 @@ use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 
 use super::trial::{BuiltEntry, ServedClients};
-use super::{NextEntry, Proposer};
+use super::{NextEntryState, Proposer};
 use crate::commands::tickets::queue::BlockedCommandQueue;
 use crate::commands::write::batch::NextEntryBatches;
 
@@ -71,7 +71,7 @@ impl Proposer<'_> {
     /// Checks again whether the entry that waits for confirmations from blocked clients can be
     /// proposed. Returns true if the leader can build the next entry.
     pub(super) fn poll_draft(&mut self, cx: &mut Context<'_>) -> bool {
-        let NextEntry::Draft(mut draft) = std::mem::take(self.next_entry) else {
+        let NextEntryState::Draft(mut draft) = std::mem::take(self.next_entry) else {
             unreachable!("only a draft waits for confirmations")
         };
         let timer =
@@ -93,7 +93,7 @@ impl Proposer<'_> {
         let is_wanted = may_carry && queue.still_wants(&draft.taken.attempts);
         let is_confirmed = draft.tickets.iter().all(|ticket| queue.is_confirmed(*ticket));
         if is_wanted && !is_confirmed && self.on.now() < draft.deadline {
-            *self.next_entry = NextEntry::Draft(Box::new(draft));
+            *self.next_entry = NextEntryState::Draft(Box::new(draft));
             return false;
         }
         // A full disk may stay full, so do not wait for space. The proposal then fails, and the
@@ -105,7 +105,7 @@ impl Proposer<'_> {
         if is_wanted && is_confirmed && is_accepted && is_current {
             self.propose_draft(draft);
         } else {
-            NextEntry::Draft(Box::new(draft)).abandon(self.on, &mut self.writes, self.queue);
+            NextEntryState::Draft(Box::new(draft)).abandon(self.on, &mut self.writes, self.queue);
         }
         is_accepted
     }

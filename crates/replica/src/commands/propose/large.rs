@@ -57,7 +57,7 @@ impl LargeTrialLimits {
 
 /// An iterator over the entries that stage a script's effects.
 #[derive(Debug)]
-pub(crate) struct Pieces {
+pub(crate) struct StagingEntries {
     /// The entry header for each piece, with the timestamp of the final entry. Time must not
     /// advance before the final entry, or keys that the script has seen could expire.
     header: Vec<u8>,
@@ -70,7 +70,7 @@ pub(crate) struct Pieces {
     number: u64,
 }
 
-impl Pieces {
+impl StagingEntries {
     /// Prepares to stage `effects` in the entries from the index `first` on.
     pub(super) fn new(
         first: u64,
@@ -107,7 +107,7 @@ impl Pieces {
     }
 }
 
-impl Iterator for Pieces {
+impl Iterator for StagingEntries {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {

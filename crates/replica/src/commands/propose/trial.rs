@@ -48,7 +48,7 @@ pub(crate) use self::serving::{BlockedClientsView, ServedClients};
 pub(crate) use self::unchanging::run_unchanging;
 use crate::commands::propose::carried::RetrySelector;
 use crate::commands::propose::free_space::{self, GrowthAllowance};
-use crate::commands::propose::large::{self, LargeTrialLimits, Pieces};
+use crate::commands::propose::large::{self, LargeTrialLimits, StagingEntries};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::context::session::Stopwatch;
 use crate::encoding::entry::{
@@ -103,7 +103,7 @@ pub(crate) struct TrialContext<'a> {
 pub(crate) struct BuiltEntry {
     pub(crate) entry: Vec<u8>,
     /// After a large trial: the entries that must directly precede this one.
-    pub(crate) pieces: Option<Box<Pieces>>,
+    pub(crate) pieces: Option<Box<StagingEntries>>,
     /// True if the request was rejected even with the higher limits of a large trial.
     pub(crate) has_refused_large: bool,
     /// The Pub/Sub messages that the leader publishes when the entry is applied.
@@ -249,7 +249,7 @@ struct TrialState<'a, 's, 'c, 't> {
     out: Vec<u8>,
     retry_selector: Option<RetrySelector<'c>>,
     served: ServedClients,
-    pieces: Option<Box<Pieces>>,
+    pieces: Option<Box<StagingEntries>>,
     has_refused_large: bool,
     has_logged_messages: bool,
     /// Reused memory for an encoded reply.
@@ -532,7 +532,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             entry::put_tried(&mut effects, &[], &messages, (calls.count, &calls.out));
             let (timestamp_ms, ..) = PartDecoder::of_entry(self.input, Vec::new())?;
             let first = calls.keyspace.applied() + 1;
-            let pieces = Pieces::new(first, timestamp_ms, parts.conditions(), effects);
+            let pieces = StagingEntries::new(first, timestamp_ms, parts.conditions(), effects);
             self.pieces.insert(Box::new(pieces)).put_run(&mut self.out);
         } else {
             parts.conditions().put(&mut self.out);

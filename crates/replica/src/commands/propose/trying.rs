@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::CommandId;
-use quorate_api::buffers::Consumer;
+use quorate_api::buffers::SharedBufferKind;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Group, Index, ProposeError, Term};
 use quorate_env::Mono;
 
 use crate::commands::apply::prefetch::fetch_named;
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::commands::propose::draft::BuildMethod;
 use crate::commands::propose::free_space::{self, GrowthAllowance};
-use crate::commands::propose::large::{LargeTrialLimits, Pieces};
+use crate::commands::propose::large::{LargeTrialLimits, StagingEntries};
 use crate::commands::propose::trial::{self, BlockedClientsView, BuiltEntry, TrialContext};
-use crate::commands::propose::{NextEntry, Proposer};
+use crate::commands::propose::{NextEntryState, Proposer};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::commands::scripts::{limited, limits};
 use crate::commands::tickets::queue::BlockedCommandQueue;
@@ -61,7 +61,7 @@ enum TrialPhase {
     Running,
     /// The trial has built an entry. The entries with the pieces of a large script's effects must
     /// be proposed first.
-    Staging(Box<Pieces>, BuiltEntry),
+    Staging(Box<StagingEntries>, BuiltEntry),
 }
 
 /// A speculative execution that did not complete at once on the event loop.
@@ -103,7 +103,7 @@ impl PendingTrial {
     }
 }
 
-impl NextEntry {
+impl NextEntryState {
     /// Kills the script that is blocking writes. Returns false if no script is running.
     pub(crate) fn kill_script(&mut self) -> bool {
         let Self::Trial(trial) = self else { return false };
@@ -157,8 +157,8 @@ impl Proposer<'_> {
         };
         let trial = self.begin_trial(taken, TrialPhase::Fetching(plan));
         let number = trial.number;
-        *self.next_entry = NextEntry::Trial(trial);
-        self.on.read_elsewhere(move || CommandJob::FetchedForTrial {
+        *self.next_entry = NextEntryState::Trial(trial);
+        self.on.read_elsewhere(move || CommandJobResult::FetchedForTrial {
             number,
             fetched: fetch.run().into(),
         });
@@ -170,11 +170,11 @@ impl Proposer<'_> {
     fn take_trial(&mut self, number: u64) -> Option<Box<PendingTrial>> {
         let last = self.on.group().map(Group::last);
         match std::mem::take(self.next_entry) {
-            NextEntry::Trial(trial) if trial.number == number => {
+            NextEntryState::Trial(trial) if trial.number == number => {
                 if last == Some(trial.last) {
                     return Some(trial);
                 }
-                NextEntry::Trial(trial).abandon(self.on, &mut self.writes, self.queue);
+                NextEntryState::Trial(trial).abandon(self.on, &mut self.writes, self.queue);
             }
             other => *self.next_entry = other,
         }
@@ -202,7 +202,7 @@ impl Proposer<'_> {
         {
             trial.phase = TrialPhase::Staging(pieces, std::mem::take(built));
             trial.since = self.on.now();
-            *self.next_entry = NextEntry::Trial(trial);
+            *self.next_entry = NextEntryState::Trial(trial);
             return Ok(());
         }
         self.end_trial(trial.taken, made, trial.is_killed).map(drop)
@@ -211,7 +211,7 @@ impl Proposer<'_> {
     /// Proposes the next piece of a script's effects, or finally the entry that applies them.
     /// Returns false if the log cannot accept another entry yet.
     pub(super) fn stage_next(&mut self) -> bool {
-        let NextEntry::Trial(trial) = &*self.next_entry else { return false };
+        let NextEntryState::Trial(trial) = &*self.next_entry else { return false };
         let Some(mut trial) = self.take_trial(trial.number) else { return true };
         let (applied, now) = (self.on.applied(), self.on.now());
         let (TrialPhase::Staging(pieces, made), Some(group)) =
@@ -236,7 +236,7 @@ impl Proposer<'_> {
                 }
             }
         }
-        *self.next_entry = NextEntry::Trial(trial);
+        *self.next_entry = NextEntryState::Trial(trial);
         is_ready
     }
 
@@ -249,7 +249,7 @@ impl Proposer<'_> {
             }
         }
         if made.has_refused_large {
-            self.on.settings.buffers.account_of(Consumer::LargeRequests).note_refusal();
+            self.on.settings.buffers.account_of(SharedBufferKind::LargeRequests).note_refusal();
         }
         self.submit_draft(taken, made, BuildMethod::Trial { is_killed })
     }
@@ -342,7 +342,7 @@ impl Proposer<'_> {
         let trial = self.begin_trial(taken, TrialPhase::Running);
         let (number, has_ended_script) = (trial.number, Arc::clone(&trial.has_ended_script));
         let (asked, dropped) = (Arc::clone(&trial.killed), Arc::clone(&trial.is_given_up));
-        *self.next_entry = NextEntry::Trial(trial);
+        *self.next_entry = NextEntryState::Trial(trial);
         let Self { on, scripts, .. } = self;
         scripts.on_lane += u64::from(count > 0);
         let (dry_run, format) = (on.keyspace().dry_run(), on.format());
@@ -376,14 +376,16 @@ impl Proposer<'_> {
                     trial::make_entry(keyspace, limited(lua, limits), &bytes, count, &inputs)
                 })
             });
-            CommandJob::Tried { number, made: Box::new(made), fetched }
+            CommandJobResult::Tried { number, made: Box::new(made), fetched }
         });
     }
 
     /// On each tick: notifies the members whose batches wait for a slow script, and rejects the
     /// waiting writes once the script has exceeded the busy threshold.
     pub(super) fn watch_trial(&mut self) {
-        let (NextEntry::Trial(trial), now) = (&mut *self.next_entry, self.on.now()) else { return };
+        let (NextEntryState::Trial(trial), now) = (&mut *self.next_entry, self.on.now()) else {
+            return;
+        };
         // Stop staging if no majority stores the pieces, so that the waiting writes can time out.
         if matches!(trial.phase, TrialPhase::Staging(..))
             && now.since(trial.since) > self.on.duration(TimeoutClass::Long)

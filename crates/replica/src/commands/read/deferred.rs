@@ -32,7 +32,7 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::{FetchedRecords, FrozenView, ListFormat, ReadBudget, ReadOutcome};
 
 use super::ExecutableRead;
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::commands::read::reads::{ReadBatch, ReadQueues};
 use crate::commands::read::searches::{SearchQueue, deadline_of};
 use crate::commands::scripts::reads::{ReadScriptRunner, ScriptReadView};
@@ -325,7 +325,7 @@ impl WorkerThreadReads {
         self.running.insert(number, job);
         let clock = Arc::clone(&on.env.clock);
         on.jobs.run(lane, move || {
-            CommandJob::Read(
+            CommandJobResult::Read(
                 number,
                 answer(view, route, (&bytes, clients), now_ms, &budget, &*clock),
             )

@@ -13,7 +13,7 @@ use quorate_keyspace::{FrozenView, depends_only_on_its_keys, written_keys};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::commands::apply::queue::ApplyQueue;
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::commands::read::reads::{ConfirmedReads, ReadBatch, ReadQueues};
 use crate::commands::scripts::ScriptRuntime;
 use crate::context::effects::FatalError;
@@ -185,7 +185,7 @@ impl ReadQueues {
             let state = on.keyspace().freeze();
             self.overtaking = UnappliedKeysState::OnLane;
             on.read_elsewhere(move || {
-                CommandJob::WriteSet(set.extend(&entries, &state).map(|()| set))
+                CommandJobResult::WriteSet(set.extend(&entries, &state).map(|()| set))
             });
             return Ok(any);
         }

@@ -19,7 +19,7 @@ use crate::commands::read::overtaking::UnappliedKeysState;
 use crate::commands::read::window::ReadIndexLimiter;
 use crate::context::local::ReplicaContext;
 use crate::context::session::{ReplyHandle, ScanReadCounter};
-use crate::encoding::tickets::BlockedIdAllocator;
+use crate::encoding::tickets::BlockedPopIdAllocator;
 
 /// A batch of reads, encoded like the requests in a log entry, with one reply handle for each read.
 #[derive(Debug, Default)]
@@ -147,7 +147,7 @@ pub(crate) struct ReadQueues {
     /// The writes that run as reads because they will probably change nothing (rehearsals), and
     /// whose read index is applied. Each batch has the leader's clock time.
     pub(crate) rehearsals: Vec<(ReadBatch, u64)>,
-    pub(crate) tickets: BlockedIdAllocator,
+    pub(crate) tickets: BlockedPopIdAllocator,
     pub(crate) deferred: WorkerThreadReads,
     pub(super) overtaking: UnappliedKeysState,
     /// The number of the latest request to the leader. Numbering starts at a random value in each

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_api::channels::PubSubQuery;
 use quorate_api::scope::{DataAccess, Scope};
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
-use quorate_api::traffic::{ObservedAccess, ScriptRun, Tap};
+use quorate_api::traffic::{ObservedAccess, ScriptRun, TrafficTap};
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, QUESTION_STEPS, StopReason};
@@ -33,7 +33,7 @@ pub(crate) struct SharedScriptState {
     pub(crate) libraries: CompiledLibraries,
     pub(crate) running: RunningFunctions,
     pub(crate) lane_lua: LuaVmHandle,
-    pub(crate) tap: Tap,
+    pub(crate) tap: TrafficTap,
 }
 
 /// How often scripts have called each command, and how many calls have failed, on all threads.
@@ -142,7 +142,7 @@ impl ScriptNodeInfo {
     }
 
     /// Call this before every script, so that the script's calls can be reported to the traffic
-    /// monitor ([`Tap`]). If the run is sampled for the
+    /// monitor ([`TrafficTap`]). If the run is sampled for the
     /// [cross-slot check](crate::commands::cross_slot), returns the number of runs that the sample
     /// represents. The caller must then call [`ScriptNodeInfo::end_judging`].
     #[inline]

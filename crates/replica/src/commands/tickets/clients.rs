@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_api::buffers::{Account, Charge, Consumer, Pool};
+use quorate_api::buffers::{Account, Charge, Pool, SharedBufferKind};
 use quorate_api::delivery::{ClientPresence, PresenceReply};
 use quorate_api::{Answer, Reply};
 use quorate_consensus::{Index, NodeId};
@@ -120,7 +120,7 @@ pub(crate) struct BlockedClients {
 impl BlockedClients {
     /// Creates an empty set of clients, whose commands are charged to `pool`.
     pub(crate) fn new(pool: &Pool) -> Self {
-        Self { account: pool.account_of(Consumer::BlockedCommands), ..Self::default() }
+        Self { account: pool.account_of(SharedBufferKind::BlockedCommands), ..Self::default() }
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of the

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{NodeId, Term};
-use quorate_keyspace::{AwaitedType, BlockedOn, Change, Keyspace, awaited_keys, blocked_on};
+use quorate_keyspace::{AwaitedType, BlockCondition, Change, Keyspace, awaited_keys, blocked_on};
 
 use crate::commands::tickets::probes::LivenessProbes;
 use crate::commands::tickets::waiting::{
@@ -94,7 +94,7 @@ pub(crate) struct BlockedCommandQueue {
 }
 
 /// Decodes a blocked command, and determines what it waits for.
-fn decode(part: &[u8]) -> Result<(PartDecoder<'_>, Command, BlockedOn), EntryDecodeError> {
+fn decode(part: &[u8]) -> Result<(PartDecoder<'_>, Command, BlockCondition), EntryDecodeError> {
     let (parts, command) = entry::check_waiting(part)?;
     let blocked_on = blocked_on(command.spec, parts.args(&command));
     let blocked_on = blocked_on.ok_or_else(|| parts.wrong("nothing to wait for"))?;
@@ -195,7 +195,7 @@ impl BlockedCommandQueue {
         part: &[u8],
         keyspace: &mut Keyspace,
     ) -> Result<(), EntryDecodeError> {
-        let (parts, command, BlockedOn { kind, most, .. }) = decode(part)?;
+        let (parts, command, BlockCondition { kind, most, .. }) = decode(part)?;
         let args = parts.args(&command);
         let place = |at| ((command.db, args.at(at).into()), kind.clone());
         let keys: Arc<[AwaitedKey]> = awaited_keys(command.spec, args).map(place).collect();

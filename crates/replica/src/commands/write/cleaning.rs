@@ -16,7 +16,7 @@ use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::IndexingLimits;
 
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::context::disk_state::DiskState;
 use crate::context::local::ReplicaContext;
 use crate::context::scrub_time::is_scrub_due;
@@ -265,7 +265,7 @@ impl CleanupScheduler {
             let dry_run = on.keyspace().dry_run();
             on.read_elsewhere(move || {
                 let (due, fetched) = dry_run.run(|keyspace| keyspace.housekeeping_due(now_ms));
-                CommandJob::HousekeepingDue(due, fetched)
+                CommandJobResult::HousekeepingDue(due, fetched)
             });
         }
         Ok(())

@@ -17,7 +17,7 @@ use quorate_consensus::peers::LinkKind;
 use quorate_env::Mono;
 use quorate_keyspace::{AccessTable, Victims};
 
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::commands::write::batch::PendingWrites;
 use crate::commands::write::cleaning::{CleanupScheduler, indexing_step};
 use crate::commands::write::inbound::LeaderQueue;
@@ -227,7 +227,9 @@ impl Evictor {
         let bytes = live.bytes - limit + (limit / SLACK_SHARE).min(SLACK_BYTES_MAX);
         let (frozen, seed) = (on.keyspace().freeze(), on.env.rng.next_u64());
         self.step = EvictionRoundState::Choosing;
-        on.read_elsewhere(move || CommandJob::Victims(frozen.victims(bytes, live.bytes, seed)));
+        on.read_elsewhere(move || {
+            CommandJobResult::Victims(frozen.victims(bytes, live.bytes, seed))
+        });
     }
 
     /// Returns the size above which keys are evicted, or `None` if no round may begin now.
@@ -339,7 +341,7 @@ impl Evictor {
         let keys = on.keyspace().databases().iter().map(|row| row.keys).sum();
         if !usage.fits(keys) && !std::mem::replace(&mut self.is_growing, true) {
             on.read_elsewhere(move || {
-                CommandJob::UsageGrown(Box::new(usage.resized_for(keys)), usage)
+                CommandJobResult::UsageGrown(Box::new(usage.resized_for(keys)), usage)
             });
         }
     }

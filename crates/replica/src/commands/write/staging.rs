@@ -33,7 +33,7 @@ use quorate_keyspace::{DropCursor, FetchedRecords, Keyspace, PlanResult, Staging
 
 use self::index_drop::IndexDrop;
 use self::transaction::StagedTransaction;
-use crate::commands::jobs::CommandJob;
+use crate::commands::jobs::CommandJobResult;
 use crate::commands::write::batch::PendingWrites;
 use crate::commands::write::own::write_in;
 use crate::context::effects::FatalError;
@@ -199,7 +199,7 @@ impl StagingQueue {
         self.measured += 1;
         let number = self.measured;
         self.measuring.insert(number, request);
-        on.read_elsewhere(move || CommandJob::SourcesRead(number, fetch.run().into()));
+        on.read_elsewhere(move || CommandJobResult::SourcesRead(number, fetch.run().into()));
     }
 
     /// Caches the source keys that a worker thread has read for command `number`. Then queues the
@@ -344,7 +344,7 @@ impl StagingQueue {
         let command = (build.request.db, build.request.spec, build.request.args.clone());
         let cancelled = Arc::clone(&build.cancelled);
         let plan = on.keyspace().planner(object, command, on.spare_bytes(), cancelled);
-        on.jobs.run(&*on.lanes.staging, move || CommandJob::Planned(object, plan()));
+        on.jobs.run(&*on.lanes.staging, move || CommandJobResult::Planned(object, plan()));
         self.build = Some(build);
     }
 

@@ -30,7 +30,7 @@ const ESTIMATES_MAX: usize = 4096;
 /// The estimated cost and the priority of a write. A write with the default value costs nothing,
 /// and never waits for admission.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct WriteDemand {
+pub(crate) struct WriteCostEstimate {
     /// The cost without the execution time.
     pub(super) cost: u32,
     /// A hash shared by writes that probably take equally long. 0 if the write is always short.
@@ -40,7 +40,7 @@ pub(crate) struct WriteDemand {
     pub(super) is_urgent: bool,
 }
 
-impl WriteDemand {
+impl WriteCostEstimate {
     /// Returns the cost and priority of a command. `spec` is the result of [`Spec::asked_for`].
     #[inline]
     pub(crate) fn of_command(spec: &Spec, args: Args<'_>) -> Self {
@@ -52,7 +52,7 @@ impl WriteDemand {
         demand
     }
 
-    /// Like [`WriteDemand::of_command`], for a single command that this node has encoded.
+    /// Like [`WriteCostEstimate::of_command`], for a single command that this node has encoded.
     pub(crate) fn of_encoded(bytes: &[u8]) -> Self {
         let mut parts = PartDecoder::bare(bytes, Vec::new());
         let Ok(Some(Part::Command(command))) = parts.next() else {
@@ -122,7 +122,7 @@ pub(super) struct CostEstimates {
 impl CostEstimates {
     /// Returns the expected execution cost of a write. An unmeasured script costs a quarter of the
     /// admission window, or less if recent new scripts were short.
-    pub(super) fn get(&self, demand: WriteDemand, window_size: u64) -> u32 {
+    pub(super) fn get(&self, demand: WriteCostEstimate, window_size: u64) -> u32 {
         match self.by_signature.get(&demand.signature) {
             Some(cost) => *cost,
             None if demand.is_script => {
@@ -162,9 +162,9 @@ mod tests {
 
     use super::*;
 
-    fn demand(line: &str) -> WriteDemand {
+    fn demand(line: &str) -> WriteCostEstimate {
         let call = OwnedCall::new(line.split(' ')).unwrap();
-        WriteDemand::of_command(call.spec.asked_for(call.args.as_args()), call.args.as_args())
+        WriteCostEstimate::of_command(call.spec.asked_for(call.args.as_args()), call.args.as_args())
     }
 
     #[test]

@@ -121,7 +121,7 @@ mod tests {
     use std::collections::VecDeque;
 
     use super::*;
-    use crate::context::admission::demand::WriteDemand;
+    use crate::context::admission::demand::WriteCostEstimate;
     use crate::context::admission::window::{AdmissionStatus, MeasuredCost, WritePermit};
 
     /// An endless load on a group that processes writes at a fixed rate, and then takes a fixed
@@ -146,7 +146,7 @@ mod tests {
                 {
                     self.window.release(permit, Some(MeasuredCost::default()));
                 }
-                let demand = WriteDemand { cost: 20_000, ..WriteDemand::default() };
+                let demand = WriteCostEstimate { cost: 20_000, ..WriteCostEstimate::default() };
                 while let Some(permit) = self.window.admit(demand, AdmissionStatus::Writing) {
                     self.busy_until_us =
                         self.busy_until_us.max(self.now_us) + 20_000 / mb_per_second;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_consensus::planted::{self, PlantedBug};
 
-use super::demand::{CostEstimates, WriteDemand, cost_of_time};
+use super::demand::{CostEstimates, WriteCostEstimate, cost_of_time};
 
 /// The minimum size of the admission window, which is its size on an idle replica.
 pub(crate) const SIZE_MIN: u64 = 256 * 1024;
@@ -32,9 +32,9 @@ pub(crate) struct WritePermit {
 
 impl WritePermit {
     /// Returns the estimated cost and the priority with which the write was admitted, for a retry.
-    pub(crate) fn demand(self) -> WriteDemand {
+    pub(crate) fn demand(self) -> WriteCostEstimate {
         let Self { base_cost: cost, signature, is_script, is_urgent, .. } = self;
-        WriteDemand { cost, signature, is_script, is_urgent }
+        WriteCostEstimate { cost, signature, is_script, is_urgent }
     }
 
     /// Returns whether the cost depends on earlier calls of the same script or command.
@@ -128,7 +128,7 @@ impl AdmissionWindow {
 
     /// Returns the cost of a write including its estimated execution time.
     #[inline]
-    pub(crate) fn cost_of(&self, demand: WriteDemand) -> u32 {
+    pub(crate) fn cost_of(&self, demand: WriteCostEstimate) -> u32 {
         if demand.signature == 0 {
             return demand.cost;
         }
@@ -145,11 +145,11 @@ impl AdmissionWindow {
     #[inline]
     pub(crate) fn admit(
         &self,
-        demand: WriteDemand,
+        demand: WriteCostEstimate,
         admission_status: AdmissionStatus,
     ) -> Option<WritePermit> {
         let cost = self.cost_of(demand);
-        let WriteDemand { cost: base_cost, signature, is_script, is_urgent } = demand;
+        let WriteCostEstimate { cost: base_cost, signature, is_script, is_urgent } = demand;
         let permit =
             WritePermit { base_cost, cost, signature, is_script, is_urgent, has_bypassed: false };
         if self.has_space()

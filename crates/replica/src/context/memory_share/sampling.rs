@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_env::Mono;
 
 use super::{EvictionHistogram, MemoryBudget};
-use crate::context::jobs::ContextJob;
+use crate::context::jobs::ContextJobResult;
 use crate::context::local::ReplicaContext;
 
 /// The shortest interval between two samples. The interval grows by a microsecond per key,
@@ -78,7 +78,7 @@ impl ReplicaContext {
         let now_ms = self.env.clock.wall_ms();
         self.read_elsewhere(move || {
             let classes = frozen.bytes_by_coldness(now_ms, seed);
-            ContextJob::ColdnessSampled(
+            ContextJobResult::ColdnessSampled(
                 classes.map(|classes| EvictionHistogram::new(classes, size_bytes)),
             )
         });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The sum of all [`ByteShare`]s. Clones share it across threads.
+/// The sum of all [`ByteContribution`]s. Clones share it across threads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedByteTotal(Arc<AtomicU64>);
 
@@ -13,20 +13,20 @@ impl SharedByteTotal {
     }
 
     /// Adds `bytes` to the total until the returned contribution is dropped.
-    pub(crate) fn put(&self, bytes: u64) -> ByteShare {
+    pub(crate) fn put(&self, bytes: u64) -> ByteContribution {
         self.0.fetch_add(bytes, Ordering::Relaxed);
-        ByteShare { scale: self.clone(), bytes }
+        ByteContribution { scale: self.clone(), bytes }
     }
 }
 
 /// One contribution to a shared byte count.
 #[derive(Debug)]
-pub struct ByteShare {
+pub struct ByteContribution {
     scale: SharedByteTotal,
     bytes: u64,
 }
 
-impl ByteShare {
+impl ByteContribution {
     pub(crate) fn set(&mut self, bytes: u64) {
         // The total uses wrapping arithmetic too, so adding `more` subtracts if this contribution
         // shrinks.
@@ -44,7 +44,7 @@ impl ByteShare {
     }
 }
 
-impl Drop for ByteShare {
+impl Drop for ByteContribution {
     fn drop(&mut self) {
         self.set(0);
     }

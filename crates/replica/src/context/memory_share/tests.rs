@@ -27,7 +27,7 @@ fn member(
     neighbours: &NodeUsageCounters,
     is_root: bool,
     held: u64,
-) -> (MemoryBudget, Option<ByteShare>) {
+) -> (MemoryBudget, Option<ByteContribution>) {
     let counted = (!is_root).then(|| neighbours.count_member());
     let mut member = MemoryBudget::new(neighbours.clone(), is_root, LIMIT);
     member.on_tick(at(0), ReplicaFreshness::Recent);
@@ -184,7 +184,7 @@ fn replicas_yield_memory_to_a_partitioned_replica_only_after_30_s_with_a_leader(
 #[derive(Debug)]
 struct TestShard {
     share: MemoryBudget,
-    _counted: ByteShare,
+    _counted: ByteContribution,
     lasting: u64,
     cached: u64,
     limit: u64,

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     CommandKind, ReplyHandle, ScanReadCounter, SessionState, SharedSession, TAKEN_ALONG_MAX,
 };
-use crate::context::admission::demand::WriteDemand;
+use crate::context::admission::demand::WriteCostEstimate;
 use crate::context::admission::window::{
     AdmissionStatus, AdmissionWindow, MeasuredCost, WritePermit,
 };
@@ -47,7 +47,7 @@ impl SessionState {
     pub(super) fn acquire(
         &mut self,
         kind: CommandKind,
-        demand: WriteDemand,
+        demand: WriteCostEstimate,
     ) -> Option<WritePermit> {
         let has_too_many_replies = self.has_too_many_replies();
         let permits = &mut self.permits;

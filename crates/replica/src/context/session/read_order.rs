@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ChargedReply, CommandKind, ReplyHandle};
+use super::{AccountedReply, CommandKind, ReplyHandle};
 use crate::context::admission::window::WritePermit;
 
 /// A read that was answered while an earlier read was still running on a worker thread.
@@ -74,7 +74,7 @@ pub(crate) struct ReadToReexecute {
     /// The leader's clock time, which decides whether a key has expired for this read.
     pub(crate) now_ms: u64,
     pub(crate) part: Vec<u8>,
-    pub(crate) answer: ChargedReply,
+    pub(crate) answer: AccountedReply,
 }
 
 impl ReplyHandle {

@@ -12,7 +12,7 @@ use super::{
     CommandKind, ReplyHandle, ScanReadCounter, SharedSession, WEIGHED_BYTES_MIN, bytes_of,
 };
 use crate::context::admission::UserConnectionKey;
-use crate::context::admission::demand::WriteDemand;
+use crate::context::admission::demand::WriteCostEstimate;
 use crate::context::admission::window::WritePermit;
 use crate::encoding::entry;
 
@@ -119,7 +119,7 @@ impl ReplyHandle {
             state.place(self.kind, &ScanReadCounter::default());
             None
         } else {
-            state.begin(self.kind, WriteDemand::default())
+            state.begin(self.kind, WriteCostEstimate::default())
         };
         drop(state);
         let mut placeholder = Self::new(&session, 0, self.kind, permit);

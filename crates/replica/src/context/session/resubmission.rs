@@ -151,7 +151,7 @@ mod tests {
     use quorate_api::{Reply, Watch};
 
     use super::*;
-    use crate::context::admission::demand::WriteDemand;
+    use crate::context::admission::demand::WriteCostEstimate;
     use crate::context::session::{QueuedCommand, ScanReadCounter, StartDecision};
     use crate::encoding::entry::{self, AclPreconditions};
 
@@ -210,7 +210,7 @@ mod tests {
                 number,
                 kind,
                 part: encode(key),
-                demand: WriteDemand::default(),
+                demand: WriteCostEstimate::default(),
             });
         }
         assert!(!session.reject_moved(has_moved));

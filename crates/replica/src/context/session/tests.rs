@@ -25,7 +25,7 @@ fn go(session: &SharedSession, kind: CommandKind) -> ReplyHandle {
 
 fn hold(session: &SharedSession, kind: CommandKind) {
     let StartDecision::Hold(number) = session.enter(kind) else { panic!("not held") };
-    let demand = WriteDemand::default();
+    let demand = WriteCostEstimate::default();
     session.hold(QueuedCommand { number, kind, part: number.to_le_bytes().to_vec(), demand });
 }
 
@@ -297,7 +297,7 @@ fn the_cost_of_a_script_is_unknown_until_one_of_its_calls_has_completed() {
     let session = SharedSession::default();
     session.set_window(Rc::default());
     let call = quorate_api::OwnedCall::new(["EVAL", "return 1", "0"]).unwrap();
-    let demand = WriteDemand::of_command(call.spec, call.args.as_args());
+    let demand = WriteCostEstimate::of_command(call.spec, call.args.as_args());
     let lost = Err(Error::unknown("no leader"));
     for (is_unmeasured, answer) in [(true, lost), (true, Ok(Reply::Ok)), (false, Ok(Reply::Ok))] {
         let StartDecision::Go(reply_handle) = session.enter_with(CommandKind::Write, demand) else {

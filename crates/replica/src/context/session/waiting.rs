@@ -17,7 +17,7 @@ use quorate_api::{Consistency, Error};
 use quorate_env::Mono;
 
 use super::{CommandKind, QueuedCommand, ReplyHandle, SessionState, SharedSession};
-use crate::context::admission::demand::WriteDemand;
+use crate::context::admission::demand::WriteCostEstimate;
 use crate::context::local::ReplicaContext;
 use crate::context::service::timeouts::CommandStage;
 use crate::context::service::{Action, CommandClass};
@@ -120,7 +120,7 @@ impl ReplicaContext {
             state.finish(&reply_handle, None);
             state.wait.is_unsorted |= state.held.back().is_some_and(|last| last.number > number);
             let (kind, demand) = if kind.is_rehearsal() {
-                (CommandKind::Write, WriteDemand::of_encoded(&part))
+                (CommandKind::Write, WriteCostEstimate::of_encoded(&part))
             } else {
                 (kind, permit.demand())
             };

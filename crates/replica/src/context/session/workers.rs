@@ -20,9 +20,9 @@ use super::{CommandKind, ReplyHandle, SessionState, SharedSession};
 
 /// Identifies the user and the host of a Redis connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ApplicationKey(u64);
+struct UserHostKey(u64);
 
-impl ApplicationKey {
+impl UserHostKey {
     fn of(actor: &Actor) -> Option<Self> {
         if actor.protocol != "resp" {
             return None;
@@ -36,13 +36,13 @@ impl ApplicationKey {
 /// The number of jobs in progress, for each application that has any. All client sessions of a
 /// replica share these counts.
 #[derive(Debug, Default)]
-pub(crate) struct JobCounts(RefCell<BTreeMap<ApplicationKey, usize>>);
+pub(crate) struct JobCounts(RefCell<BTreeMap<UserHostKey, usize>>);
 
 /// Counts one job as in progress until it is dropped.
 #[derive(Debug)]
 struct JobGuard {
     counts: Rc<JobCounts>,
-    application: ApplicationKey,
+    application: UserHostKey,
 }
 
 impl Drop for JobGuard {
@@ -58,18 +58,18 @@ impl Drop for JobGuard {
 /// A session's part in tracking the jobs of its application (all connections with the same user and
 /// host).
 #[derive(Debug, Default)]
-pub(super) struct JobWorkerState {
+pub(super) struct SessionJobState {
     /// `None` for the node's own sessions.
     counts: Option<Rc<JobCounts>>,
-    application: Option<ApplicationKey>,
+    application: Option<UserHostKey>,
     job: Option<JobGuard>,
     /// One more than the number of the last command that was submitted during a job.
     commands_until: u64,
 }
 
-impl JobWorkerState {
+impl SessionJobState {
     pub(super) fn identify(&mut self, actor: &Actor) {
-        self.application = ApplicationKey::of(actor);
+        self.application = UserHostKey::of(actor);
     }
 
     pub(super) fn begin_job(&mut self) {

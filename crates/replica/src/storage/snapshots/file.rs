@@ -7,7 +7,7 @@ use quorate_consensus::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
 use quorate_consensus::{Index, SnapshotMetadata, Term};
 use quorate_engine::{Engine, EngineError, View};
 use quorate_keyspace::Keyspace;
-use quorate_keyspace::snapshot::{Restore, RestoreError, export};
+use quorate_keyspace::snapshot::{RestoreError, SnapshotRestorer, export};
 
 use super::planted::misread;
 
@@ -91,13 +91,13 @@ pub fn read_telling(
 #[derive(Debug)]
 pub struct SnapshotLoader {
     file: String,
-    restore: Restore,
+    restore: SnapshotRestorer,
 }
 
 impl SnapshotLoader {
     /// Starts to load the file at `path` into the empty `engine`.
     pub fn new(path: &std::path::Path, engine: Box<dyn Engine>) -> Self {
-        Self { file: path.display().to_string(), restore: Restore::new(engine) }
+        Self { file: path.display().to_string(), restore: SnapshotRestorer::new(engine) }
     }
 
     /// Loads the next chunk of the snapshot into the engine.

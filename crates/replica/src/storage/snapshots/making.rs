@@ -13,7 +13,7 @@ use super::pace::{EarlySnapshotPacer, LogAndStateSizes};
 use crate::context::disk_share::{RETRY, snapshot_bytes};
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
-use crate::storage::jobs::StorageJob;
+use crate::storage::jobs::StorageJobResult;
 
 /// On a full disk, a snapshot is worth writing if it frees more than its size divided by this.
 const WORTH_PART: u64 = 16;
@@ -140,7 +140,7 @@ impl SnapshotBuilder {
         let store = self.store.clone();
         on.jobs.run(&*on.lanes.snapshot_make, move || {
             let result = write(&store, &mark, &*view);
-            StorageJob::Made(mark, result)
+            StorageJobResult::Made(mark, result)
         });
     }
 
@@ -186,7 +186,7 @@ impl SnapshotBuilder {
         }
         self.checked_at = Some(now);
         let store = self.store.clone();
-        let check = move || StorageJob::Checked(index, check(&store, index));
+        let check = move || StorageJobResult::Checked(index, check(&store, index));
         on.jobs.run(&*on.lanes.old_entries, check);
     }
 

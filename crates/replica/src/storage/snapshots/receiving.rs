@@ -23,7 +23,7 @@ use crate::context::effects::FatalError;
 use crate::context::local::{ReplicaContext, reserve};
 use crate::context::memory_share::MemoryBudget;
 use crate::encoding::frames::Frame;
-use crate::storage::jobs::StorageJob;
+use crate::storage::jobs::StorageJobResult;
 use crate::storage::snapshots::PersistenceMode;
 use crate::storage::snapshots::receiving::landing::ReceiveError;
 
@@ -85,7 +85,7 @@ impl SnapshotReceiver {
     }
 
     /// Queues a snapshot piece from the leader for the worker thread. Returns true if the piece was
-    /// queued, in which case [`StorageJob::PieceTaken`] follows.
+    /// queued, in which case [`StorageJobResult::PieceTaken`] follows.
     pub(crate) fn take_piece(&mut self, on: &ReplicaContext, from: NodeId, payload: Bytes) -> bool {
         let payload_bytes = payload.len();
         let piece = match TransferPiece::decode(payload) {
@@ -117,14 +117,14 @@ impl SnapshotReceiver {
             drop(piece);
             // Report the piece as processed before restoring the state, so that the node accepts
             // pieces of the next snapshot meanwhile.
-            jobs.tell(StorageJob::PieceTaken(payload_bytes));
+            jobs.tell(StorageJobResult::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
             let restored = taken.and_then(|(arrival, snapshot_sink)| {
                 sink_factory
                     .finish(snapshot_sink, arrival.index, memory_max)
                     .map(|it| (arrival, it))
             });
-            jobs.tell(StorageJob::Received { from, transfer, restored });
+            jobs.tell(StorageJobResult::Received { from, transfer, restored });
         }));
         true
     }
@@ -139,7 +139,7 @@ impl SnapshotReceiver {
         let receiver = Arc::clone(&self.receiver);
         on.jobs.run(&*on.lanes.snapshot_receive, move || {
             let offset = lock(&receiver).offset_of(from, transfer);
-            StorageJob::TransferAt { to: from, transfer, offset }
+            StorageJobResult::TransferAt { to: from, transfer, offset }
         });
     }
 

@@ -17,7 +17,7 @@ use quorate_env::Mono;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
 use crate::encoding::frames::Frame;
-use crate::storage::jobs::StorageJob;
+use crate::storage::jobs::StorageJobResult;
 use crate::storage::scrub::Scrubber;
 use crate::storage::snapshots::PersistenceMode;
 use crate::storage::snapshots::source::{PieceReadError, SnapshotPiece, SnapshotSource};
@@ -236,7 +236,7 @@ impl SnapshotSender {
             let (source, transfer) = (Arc::clone(&sending.source), sending.transfer);
             on.jobs.run(&*on.lanes.old_entries, move || {
                 let piece = source.lock().unwrap_or_else(PoisonError::into_inner).next_piece();
-                StorageJob::Piece { transfer, piece }
+                StorageJobResult::Piece { transfer, piece }
             });
         }
         any

@@ -7,7 +7,7 @@ use quorate_consensus::snapshot::{
 use quorate_consensus::{GroupId, SnapshotMetadata};
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
-use quorate_keyspace::snapshot::Export;
+use quorate_keyspace::snapshot::SnapshotExporter;
 
 /// A piece of a snapshot that has been read for sending.
 pub(crate) struct SnapshotPiece {
@@ -47,7 +47,7 @@ impl SnapshotSource {
 
 /// Encodes a snapshot from a view of the state, piece by piece, during the transfer.
 pub(super) struct StreamingEncoder {
-    export: Export,
+    export: SnapshotExporter,
     encoder: SnapshotEncoder,
     /// The encoded bytes. The first `taken` bytes have already been returned as pieces.
     pending: Vec<u8>,
@@ -60,7 +60,7 @@ pub(super) struct StreamingEncoder {
 impl StreamingEncoder {
     pub(super) fn new(group: GroupId, keyspace: &Keyspace, mark: &SnapshotMetadata) -> Self {
         let (encoder, pending) = SnapshotEncoder::start(group, mark);
-        let export = Export::new(keyspace.view());
+        let export = SnapshotExporter::new(keyspace.view());
         Self { export, encoder, pending, taken: 0, stream: Vec::new(), offset: 0, over: false }
     }
 

@@ -2,7 +2,7 @@
 //! change to the user.
 
 use quorate_api::OwnedArgs;
-use quorate_api::audit::OpenRecord;
+use quorate_api::audit::PendingRecord;
 
 /// An ACL SETUSER that is waiting for the node's response.
 #[derive(Debug)]
@@ -10,5 +10,5 @@ pub(crate) struct PendingSetUser {
     pub(super) args: OwnedArgs,
     /// The number of earlier attempts, which failed because another client changed the same user.
     pub(super) tries: usize,
-    pub(super) record: OpenRecord,
+    pub(super) record: PendingRecord,
 }

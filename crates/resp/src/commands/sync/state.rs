@@ -1,6 +1,6 @@
 //! Holds a connection's state for an RDB download with SYNC.
 
-use quorate_api::audit::OpenRecord;
+use quorate_api::audit::PendingRecord;
 use quorate_api::backup::{BackupFuture, ExportOptions};
 use quorate_api::{Backup, Consistency};
 
@@ -19,7 +19,7 @@ pub(crate) struct SyncOptions {
 /// The progress of the RDB transfer for SYNC.
 pub(crate) enum RdbTransferProgress {
     /// The export has been requested, but the node has not started to produce the file.
-    Asked(BackupFuture, Option<OpenRecord>),
+    Asked(BackupFuture, Option<PendingRecord>),
     /// The file is being sent. `mark` is sent after the file to signal its end.
     Parts { file: Backup, mark: String },
 }

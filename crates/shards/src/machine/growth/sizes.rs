@@ -22,12 +22,15 @@ const SMALL_BYTES: u64 = 1 << 20;
 pub(in crate::machine) type Samples = BTreeMap<(ShardId, usize), Result<u64, Error>>;
 
 /// The sampled size in bytes of each shard that contains at least [`SMALL_BYTES`] of data.
-pub(super) type Sizes = BTreeMap<ShardId, u64>;
+pub(super) type ShardSizes = BTreeMap<ShardId, u64>;
 
 /// Returns the sampled shard sizes. If samples are missing, requests them in the background and
 /// returns `None`, or an error message if a shard cannot be sampled.
-pub(super) fn of(machine: &ShardHost, overview: &ClusterOverview) -> Result<Option<Sizes>, String> {
-    let mut sizes = Sizes::new();
+pub(super) fn of(
+    machine: &ShardHost,
+    overview: &ClusterOverview,
+) -> Result<Option<ShardSizes>, String> {
+    let mut sizes = ShardSizes::new();
     let mut unsampled = Vec::new();
     let mut failure = None;
     let status = |shard| overview.table.shards.get(&shard).map(|row| &row.status);

@@ -14,7 +14,7 @@ use quorate_node::shards::links::{
     encode_outcome, encode_request, failure, put_bytes, put_varint,
 };
 
-use super::{Item, PartRequest, ShardRequest};
+use super::{ChunkResult, PartRequest, ShardRequest};
 use crate::fields::{
     put_consistency, put_list, put_option, put_time, read_consistency, read_list, read_option,
     read_size, read_time, read_word,
@@ -138,7 +138,7 @@ fn unreadable(error: DecodeError) -> Error {
     Error::unknown(format!("the shard's response can't be decoded: {error}"))
 }
 
-pub(super) fn encode_item(item: &Item) -> Vec<u8> {
+pub(super) fn encode_item(item: &ChunkResult) -> Vec<u8> {
     let mut out = Vec::new();
     match item {
         Ok(Some(piece)) => out = [&[PIECE][..], piece].concat(),
@@ -148,7 +148,7 @@ pub(super) fn encode_item(item: &Item) -> Vec<u8> {
     out
 }
 
-pub(super) fn decode_item(bytes: Bytes) -> Item {
+pub(super) fn decode_item(bytes: Bytes) -> ChunkResult {
     let reader = &mut WireReader::new(bytes);
     match reader.u8().map_err(unreadable)? {
         PIECE => Ok(Some(reader.rest())),

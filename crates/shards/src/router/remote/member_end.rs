@@ -22,7 +22,8 @@ use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent, RemoteReport
 use super::pump::{FramedLink, LARGE_BYTES};
 use super::request_codec::RouterMessage;
 use crate::router::exchange::{
-    BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionSettings, UnreadBytesGuard,
+    BoxedRequest, Event, RelayChannel, Request, Response, SessionId, SessionSettings,
+    UnreadBytesGuard,
 };
 
 /// The member stops reading from the connection while this many bytes of requests are waiting to be
@@ -37,7 +38,7 @@ const FLUSHES_MAX: usize = ENTRY_COMMANDS_MAX / 16;
 
 pub(super) struct MemberEndpoint {
     pump: FramedLink<RouterMessage>,
-    exchange: Arc<Exchange>,
+    exchange: Arc<RelayChannel>,
     events: VecDeque<(SessionId, Event)>,
     /// The memory reservations of large responses that clients have not read yet, by ticket number.
     /// The router returns a response's ticket when the client has read the response.
@@ -62,7 +63,7 @@ pub(super) struct MemberEndpoint {
 #[derive(Debug)]
 struct AuditBuffer {
     records: Mutex<Vec<Record>>,
-    exchange: Weak<Exchange>,
+    exchange: Weak<RelayChannel>,
 }
 
 impl AuditBuffer {
@@ -99,7 +100,7 @@ impl Sink for AuditBuffer {
 #[derive(Debug)]
 struct BlockedClientProxy {
     session: SessionId,
-    exchange: Weak<Exchange>,
+    exchange: Weak<RelayChannel>,
 }
 
 impl BlockedClientProxy {
@@ -126,7 +127,7 @@ impl Recipient for BlockedClientProxy {
 }
 
 impl MemberEndpoint {
-    pub(super) fn new(pump: FramedLink<RouterMessage>, exchange: Arc<Exchange>) -> Self {
+    pub(super) fn new(pump: FramedLink<RouterMessage>, exchange: Arc<RelayChannel>) -> Self {
         let flushes = Arc::new(AuditBuffer {
             records: Mutex::default(),
             exchange: Arc::downgrade(&exchange),
@@ -252,7 +253,7 @@ impl MemberEndpoint {
     }
 
     fn send(&mut self, applied: u64) {
-        let Exchange { queued_bytes, unanswered_bytes, .. } = &*self.exchange;
+        let RelayChannel { queued_bytes, unanswered_bytes, .. } = &*self.exchange;
         let held_bytes =
             queued_bytes.load(Ordering::Relaxed) + unanswered_bytes.load(Ordering::Relaxed);
         let mut message =

@@ -17,15 +17,15 @@ use crate::machine::connections::joined;
 /// stall the event loop.
 pub(super) const LARGE_BYTES: usize = 1024 * 1024;
 
-type Job<T> = Pin<Box<dyn Future<Output = T>>>;
+type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
 /// One end of a connection, which sends encoded messages and receives messages of type `T`.
 pub(super) struct FramedLink<T> {
     pub(super) env: Env,
     pub(super) connection: Connection,
     worker: Arc<Worker>,
-    encoding: Option<Job<Vec<u8>>>,
-    decoding: Option<Job<Result<T, DecodeError>>>,
+    encoding: Option<LocalFuture<Vec<u8>>>,
+    decoding: Option<LocalFuture<Result<T, DecodeError>>>,
 }
 
 impl<T: Send + 'static> FramedLink<T> {
@@ -33,7 +33,7 @@ impl<T: Send + 'static> FramedLink<T> {
         Self { env: env.clone(), connection, worker, encoding: None, decoding: None }
     }
 
-    fn job<R: Send + 'static>(&self, work: impl FnOnce() -> R + Send + 'static) -> Job<R> {
+    fn job<R: Send + 'static>(&self, work: impl FnOnce() -> R + Send + 'static) -> LocalFuture<R> {
         let worker = Arc::clone(&self.worker);
         let tasks = Arc::clone(&self.env.tasks);
         Box::pin(async move { worker.work(&*tasks, work).await })
@@ -97,7 +97,7 @@ impl<T: Send + 'static> FramedLink<T> {
     }
 }
 
-fn poll_job<T>(job: &mut Option<Job<T>>, cx: &mut Context<'_>) -> Option<T> {
+fn poll_job<T>(job: &mut Option<LocalFuture<T>>, cx: &mut Context<'_>) -> Option<T> {
     let Poll::Ready(result) = job.as_mut()?.as_mut().poll(cx) else { return None };
     *job = None;
     Some(result)

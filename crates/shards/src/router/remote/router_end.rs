@@ -23,7 +23,7 @@ use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent};
 use super::pump::FramedLink;
 use super::request_codec::{self, RouterMessage};
 use crate::router::exchange::{
-    Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionWaker,
+    Batch, BoxedRequest, Event, RelayChannel, Request, Response, SessionId, SessionWaker,
 };
 
 /// Whether the connection to a remote member is in use. Batches are sent only while it is `Active`.
@@ -44,7 +44,7 @@ enum LinkState {
 pub(super) struct RouterEndpoint {
     pump: FramedLink<MemberMessage>,
     /// A weak reference, so that the router can close the connection by dropping the exchange.
-    exchange: Weak<Exchange>,
+    exchange: Weak<RelayChannel>,
     mode: LinkState,
     /// The number of outstanding responses for each session that has any, by session index and
     /// generation.
@@ -80,7 +80,7 @@ fn session_key(id: SessionId) -> (usize, u64) {
 impl RouterEndpoint {
     pub(super) fn new(
         pump: FramedLink<MemberMessage>,
-        exchange: &Arc<Exchange>,
+        exchange: &Arc<RelayChannel>,
         applied_index: Arc<AtomicU64>,
         receipt: Option<oneshot::Sender<u64>>,
     ) -> Self {
@@ -113,7 +113,7 @@ impl RouterEndpoint {
 
     fn poll_once(
         &mut self,
-        exchange: &Arc<Exchange>,
+        exchange: &Arc<RelayChannel>,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         while let Some(message) = self.pump.receive(cx, MemberMessage::decode)? {
@@ -155,7 +155,7 @@ impl RouterEndpoint {
         }
     }
 
-    fn heartbeat_or_go_idle(&mut self, exchange: &Exchange) {
+    fn heartbeat_or_go_idle(&mut self, exchange: &RelayChannel) {
         let has_requests = !self.unacknowledged.is_empty()
             || exchange.unanswered_bytes.load(Ordering::Relaxed) > 0;
         if has_requests || !self.outstanding.is_empty() || !self.tracking.is_empty() {
@@ -208,7 +208,7 @@ impl RouterEndpoint {
         }
     }
 
-    fn on_message(&mut self, exchange: &Arc<Exchange>, message: MemberMessage) {
+    fn on_message(&mut self, exchange: &Arc<RelayChannel>, message: MemberMessage) {
         if message.answers_probe && self.mode == LinkState::Probing {
             self.mode = LinkState::Active;
         }
@@ -241,7 +241,7 @@ impl RouterEndpoint {
     /// Converts `event` for the router, or returns `None` after handling the event here.
     fn on_event(
         &mut self,
-        exchange: &Arc<Exchange>,
+        exchange: &Arc<RelayChannel>,
         id: SessionId,
         event: RemoteEvent,
     ) -> Option<Event> {
@@ -273,7 +273,7 @@ impl RouterEndpoint {
     /// Counts a response as received, and reserves memory for the response if it is `large`.
     fn on_answer(
         &mut self,
-        exchange: &Arc<Exchange>,
+        exchange: &Arc<RelayChannel>,
         id: SessionId,
         answer: Answer,
         large: Option<LargeResponse>,

@@ -88,8 +88,8 @@ impl Wake for WakeFlag {
 }
 
 struct Link {
-    router: Arc<Exchange>,
-    relay: Arc<Exchange>,
+    router: Arc<RelayChannel>,
+    relay: Arc<RelayChannel>,
     applied_index: Arc<AtomicU64>,
     tasks: Vec<(Task, Arc<WakeFlag>)>,
     network: Network,
@@ -113,7 +113,7 @@ impl Link {
         };
         let [near, far] =
             [near, far].map(|it| Connection::new(&env, it.unwrap(), BEAT, LARGEST_MESSAGE_BYTES));
-        let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
+        let [router, relay] = [(); 2].map(|()| Arc::new(RelayChannel::new(Account::default())));
         let applied_index = Arc::default();
         let near = RouterEndpoint::new(
             FramedLink::new(&env, near, Arc::default()),
@@ -540,7 +540,7 @@ fn a_request_rejected_by_a_stopping_member_is_reported_as_moved() {
 fn a_link_ends_when_the_router_drops_it() {
     let mut link = Link::new();
     link.advance(9);
-    link.router = Arc::new(Exchange::new(Account::default()));
+    link.router = Arc::new(RelayChannel::new(Account::default()));
     link.settle();
     assert!(link.tasks.is_empty());
 }

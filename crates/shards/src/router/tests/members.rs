@@ -28,9 +28,9 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A minimal keyspace that maps a database number and a key to a string value.
 #[derive(Clone, Default)]
-pub(super) struct Data(pub(super) BTreeMap<(u8, Vec<u8>), Bytes>);
+pub(super) struct FakeKeyspace(pub(super) BTreeMap<(u8, Vec<u8>), Bytes>);
 
-impl Data {
+impl FakeKeyspace {
     /// Executes a simplified command. Reading a missing key returns the caller's ACL version, so
     /// that tests can verify that the router forwards it. Commands without key arguments see only
     /// the keys for which `owns` returns true. `BLPOP` removes and returns a string value.
@@ -78,7 +78,7 @@ impl Data {
 pub(super) struct Cluster {
     pub(super) map: RefCell<ShardMap>,
     pub(super) caches: RefCell<Arc<PrefixSet>>,
-    pub(super) data: RefCell<Data>,
+    pub(super) data: RefCell<FakeKeyspace>,
     pub(super) failures: RefCell<BTreeMap<ShardId, Error>>,
     pub(super) sessions: RefCell<Vec<Weak<RefCell<State>>>>,
     /// The values written by all executed `GETSET` commands, used to detect duplicate execution.
@@ -113,10 +113,10 @@ pub(super) struct State {
     /// The session's oldest request is a blocking command that is waiting for data.
     is_waiting: bool,
     waker: Option<Waker>,
-    cache: Weak<Cache>,
+    cache: Weak<TrackingState>,
 }
 
-struct Cache {
+struct TrackingState {
     queue: Rc<Invalidations>,
     prefixes: RefCell<Vec<Bytes>>,
     hears_own_writes: Cell<bool>,
@@ -425,10 +425,13 @@ impl Session for MemberSession {
         }
     }
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
-        let cache =
-            Rc::new(Cache { queue, prefixes: RefCell::default(), hears_own_writes: true.into() });
+        let cache = Rc::new(TrackingState {
+            queue,
+            prefixes: RefCell::default(),
+            hears_own_writes: true.into(),
+        });
         self.state.borrow_mut().cache = Rc::downgrade(&cache);
-        Ok(Box::new(Tracking(cache)))
+        Ok(Box::new(FakeTracker(cache)))
     }
 }
 
@@ -443,9 +446,9 @@ impl Drop for MemberSession {
     }
 }
 
-struct Tracking(Rc<Cache>);
+struct FakeTracker(Rc<TrackingState>);
 
-impl Tracker for Tracking {
+impl Tracker for FakeTracker {
     /// Tracks each key as if it were a prefix, which is precise enough for these tests.
     fn read(&mut self, keys: &[&[u8]]) {
         self.0.prefixes.borrow_mut().extend(keys.iter().copied().map(Bytes::copy_from_slice));

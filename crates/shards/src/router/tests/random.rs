@@ -15,7 +15,7 @@ use quorate_api::slot::slot;
 use quorate_api::{CommandId as Id, Error, OwnedCall, Reply, Session, Transaction};
 
 use super::call;
-use super::members::Data;
+use super::members::FakeKeyspace;
 use super::world::{Client, Fixture, Location};
 
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ struct Scenario {
 struct ModelClient {
     client: Client,
     name: u64,
-    model: Data,
+    model: FakeKeyspace,
     acl_version: AclVersion,
     /// The expected reply to each outstanding request, with the request's first command.
     expected: VecDeque<(Reply, OwnedCall)>,
@@ -49,7 +49,7 @@ impl ModelClient {
         Self {
             client,
             name,
-            model: Data::default(),
+            model: FakeKeyspace::default(),
             acl_version,
             expected: VecDeque::new(),
             has_failed: false,
@@ -311,7 +311,7 @@ fn run(seed: u64, has_namespaces: bool) -> usize {
 
 /// Asserts that all writes have taken effect, including the writes of disconnected clients, and
 /// that no session, relay or memory reservation has leaked.
-fn check_final_state(world: &Fixture, models: &[(u64, Data)]) {
+fn check_final_state(world: &Fixture, models: &[(u64, FakeKeyspace)]) {
     for (name, model) in models {
         let mut own = world.cluster.data.borrow().0.clone();
         own.retain(|(_, key), _| key[3..].starts_with(format!("{name}:").as_bytes()));

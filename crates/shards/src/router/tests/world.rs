@@ -20,7 +20,7 @@ use quorate_node::shards::Layout;
 use tokio::sync::watch;
 
 use super::members::{Cluster, Member};
-use crate::router::exchange::Exchange;
+use crate::router::exchange::RelayChannel;
 use crate::router::relay::Relay;
 use crate::router::returns::PopRequeuer;
 use crate::router::session::RoutedSession;
@@ -124,7 +124,7 @@ pub(super) enum Location {
 /// A handle with which a test inspects, retires or disconnects a relay task.
 pub(super) struct RelayHandle {
     shard: ShardId,
-    pub(super) exchange: Arc<Exchange>,
+    pub(super) exchange: Arc<RelayChannel>,
     retirement: watch::Sender<bool>,
     is_broken: watch::Sender<bool>,
 }
@@ -159,7 +159,7 @@ impl ShardAccess for FakeNode {
             LocalMember::None
         }
     }
-    fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
+    fn relay(&self, shard: ShardId, exchange: Arc<RelayChannel>) {
         let (retirement, retires) = watch::channel(false);
         let (is_broken, mut breaks) = watch::channel(false);
         let member = Box::new(Member(Rc::clone(&self.cluster), shard));
@@ -180,7 +180,7 @@ impl ShardAccess for FakeNode {
     fn connect(&self, shard: ShardId, unread_bytes: Account) -> ConnectFuture {
         self.attempts.set(self.attempts.get() + 1);
         let exchange = (self.location(shard) == Location::Remote)
-            .then(|| Arc::new(Exchange::new(unread_bytes)));
+            .then(|| Arc::new(RelayChannel::new(unread_bytes)));
         if let Some(exchange) = &exchange {
             self.relay(shard, Arc::clone(exchange));
         }

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 
 use quorate_api::acl::AclVersion;
-use quorate_api::versioned::watch::{Notice, WatchId, WatchRequest, WatchStream};
+use quorate_api::versioned::watch::{WatchId, WatchNotification, WatchRequest, WatchStream};
 use quorate_api::versioned::{Event, EventKind, KeyRange};
 
 use super::{Client, SharedState};
@@ -87,10 +87,14 @@ impl Client {
                 _ => {}
             }
             match poll_fn(|cx| stream.poll_next(cx)).await {
-                Notice::NoLeader => self.shared.now.count("a watcher heard of no leader"),
-                Notice::Ended(_) => return,
-                Notice::Cancelled { reason, .. } => return self.shared.now.tell(&reason),
-                Notice::Compacted { id, compact_revision } => {
+                WatchNotification::NoLeader => {
+                    self.shared.now.count("a watcher heard of no leader");
+                }
+                WatchNotification::Ended(_) => return,
+                WatchNotification::Cancelled { reason, .. } => {
+                    return self.shared.now.tell(&reason);
+                }
+                WatchNotification::Compacted { id, compact_revision } => {
                     let Some(request) = taken.cursors.0.get_mut(&id) else { return };
                     if request.start_revision.is_none_or(|next| next >= compact_revision) {
                         self.violation("watch", format!("{request:?} ends for {compact_revision}"));
@@ -104,9 +108,9 @@ impl Client {
         }
     }
 
-    fn hear(&self, taken: &mut OpenWatchers, notice: Notice) {
+    fn hear(&self, taken: &mut OpenWatchers, notice: WatchNotification) {
         let (id, revision, events) = match notice {
-            Notice::Created { id, revision } => {
+            WatchNotification::Created { id, revision } => {
                 match taken.cursors.0.get_mut(&id).map(|request| &mut request.start_revision) {
                     Some(start @ None) => {
                         self.saw(revision, taken.before);
@@ -119,8 +123,8 @@ impl Client {
                 }
                 return;
             }
-            Notice::Events { id, revision, events } => (Some(id), revision, events),
-            Notice::Progress { id, revision } => (id, revision, Vec::new()),
+            WatchNotification::Events { id, revision, events } => (Some(id), revision, events),
+            WatchNotification::Progress { id, revision } => (id, revision, Vec::new()),
             other => unreachable!("{other:?} is handled by the caller"),
         };
         let events: Vec<Event> = events.iter().map(|event| Event::clone(event)).collect();

@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const ATTEMPTS_MAX: u32 = 4;
 
 /// A connection attempt in progress.
-pub(crate) struct Dial {
+pub(crate) struct ConnectAttempt {
     pub(crate) from: HostId,
     to: HostId,
     port: u16,
@@ -43,8 +43,16 @@ impl NetState {
         let (addr, label) = labelled::split(addr);
         let (to, port) = self.resolve(from, addr)?;
         let id = self.id();
-        let dial =
-            Dial { from, to, port, label, attempts: 0, outcome: None, known: false, waker: None };
+        let dial = ConnectAttempt {
+            from,
+            to,
+            port,
+            label,
+            attempts: 0,
+            outcome: None,
+            known: false,
+            waker: None,
+        };
         self.dials.insert(id, dial);
         turn.later(self.links.latency(from, to), NetEvent::Syn(id));
         turn.tell(from, format!("dial {id} {to}:{port}"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::backlog::Backlog;
 use super::connection::Connection;
-use super::dial::Dial;
+use super::dial::ConnectAttempt;
 use super::event::NetEvent;
 use super::id::{ConnectionId, DialId, Side};
 use super::labelled::Label;
@@ -30,7 +30,7 @@ pub(crate) struct NetState {
     pub(super) plugs: BTreeMap<HostId, HostInterface>,
     pub(super) links: Links,
     pub(super) backlogs: BTreeMap<(HostId, u16), Backlog>,
-    pub(super) dials: BTreeMap<DialId, Dial>,
+    pub(super) dials: BTreeMap<DialId, ConnectAttempt>,
     pub(super) connections: BTreeMap<ConnectionId, Connection>,
     next_id: u64,
     /// The armed `break_late` faults by dialer and target. The connections break as soon as the

@@ -32,14 +32,14 @@ const CHILD: ShardId = ShardId(3);
 
 /// The progress of [`SPLIT`] on one node.
 #[derive(Clone, Copy, Debug)]
-enum Progress {
+enum SplitPhase {
     Copying,
     Released,
     Mapped,
     Ended,
 }
 
-impl Progress {
+impl SplitPhase {
     const ALL: [Self; 4] = [Self::Copying, Self::Released, Self::Mapped, Self::Ended];
 
     fn is_reached(self, sim: &Sim, node: u64) -> bool {
@@ -85,7 +85,7 @@ fn assert_usable(sim: &mut Sim, node: u64, context: &str) {
 
 #[test]
 fn a_recovery_at_any_stage_of_a_split_keeps_each_key_once() {
-    for progress in Progress::ALL {
+    for progress in SplitPhase::ALL {
         let sim = &mut with_two_shards(1);
         administer(sim, SPLIT);
         progress.wait(sim, 1);
@@ -106,9 +106,9 @@ fn recover_with_outdated_parent(seed: u64) {
     let survivor = sim.leader().unwrap() % 3 + 1;
     sim.group = ShardId::ROOT;
     cut_group(sim, 1, &[survivor]);
-    Progress::Mapped.wait(sim, survivor);
+    SplitPhase::Mapped.wait(sim, survivor);
     sim.run_for(SECOND);
-    assert!(!Progress::Ended.is_reached(sim, survivor), "the parent should have missed the end");
+    assert!(!SplitPhase::Ended.is_reached(sim, survivor), "the parent should have missed the end");
     stop_all(sim);
     sim.world.wire().heal_all();
     promote(sim, survivor, false);
@@ -170,7 +170,7 @@ fn restore_on_first_node(sim: &mut Sim, file: Vec<u8>) {
 
 #[test]
 fn a_backup_from_any_stage_of_a_split_restores_each_key_once() {
-    for progress in Progress::ALL {
+    for progress in SplitPhase::ALL {
         let sim = &mut with_two_shards(2);
         administer(sim, SPLIT);
         progress.wait(sim, 1);
@@ -215,7 +215,7 @@ fn a_restore_from_the_archive_has_the_namespaces_of_its_target_time() {
     let before = now(sim);
     sim.run_for(SECOND);
     administer(sim, SPLIT);
-    let during = Progress::ALL.map(|progress| {
+    let during = SplitPhase::ALL.map(|progress| {
         progress.wait(sim, 1);
         (progress, now(sim))
     });

@@ -4,7 +4,7 @@
 //! far behind does not delay one that has nearly caught up. The resulting page serves every watcher
 //! whose next revision it contains, and those watchers then share the following page too.
 
-use quorate_api::versioned::watch::Notice;
+use quorate_api::versioned::watch::WatchNotification;
 use quorate_env::Mono;
 
 use super::{STEPS_MAX, State, Table, WATCHER_STEPS, Watcher, WatcherKey};
@@ -68,7 +68,7 @@ impl Table {
             first.needs_own_read = true;
             return;
         }
-        first.end = Some(Box::new(Notice::Cancelled { id: key.1, reason }));
+        first.end = Some(Box::new(WatchNotification::Cancelled { id: key.1, reason }));
         self.set_state(key, State::Due);
     }
 

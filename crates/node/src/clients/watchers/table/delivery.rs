@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use quorate_api::versioned::watch::{Notice, WatchId};
+use quorate_api::versioned::watch::{WatchId, WatchNotification};
 use quorate_api::versioned::{Event, EventKind};
 use quorate_consensus::planted::{self, PlantedBug};
 
@@ -19,7 +19,7 @@ const NOTICE_BYTES: usize = 512 * 1024;
 /// The result of polling a watch stream.
 #[derive(Debug)]
 pub(crate) enum PollResult {
-    Notice(Notice),
+    Notice(WatchNotification),
     /// No notification is ready. The stream's task will be woken when one may be.
     Pending,
     /// The poll has exhausted its work budget. The caller must poll again after other tasks have
@@ -60,7 +60,7 @@ impl Table {
         self.requested_progress(stream).map_or(PollResult::Pending, PollResult::Notice)
     }
 
-    fn created(&mut self, stream_id: StreamId) -> Option<Notice> {
+    fn created(&mut self, stream_id: StreamId) -> Option<WatchNotification> {
         let stream = self.streams.get_mut(&stream_id)?;
         let id = *stream.starting.first_key_value()?.1;
         let watcher = stream.watchers.get_mut(&id)?;
@@ -73,7 +73,9 @@ impl Table {
                     watcher.floor = confirmed;
                     watcher.next = confirmed + 1;
                 }
-                Some(Err(reason)) => watcher.end = Some(Box::new(Notice::Cancelled { id, reason })),
+                Some(Err(reason)) => {
+                    watcher.end = Some(Box::new(WatchNotification::Cancelled { id, reason }));
+                }
                 None => {
                     self.waiting_streams.insert(stream_id);
                     return None;
@@ -82,7 +84,7 @@ impl Table {
         }
         stream.floor = None;
         self.set_state((stream_id, id), State::Due);
-        Some(Notice::Created { id, revision })
+        Some(WatchNotification::Created { id, revision })
     }
 
     fn next_due(&mut self, stream: StreamId) -> Option<WatchId> {
@@ -94,7 +96,7 @@ impl Table {
 
     /// Returns the next notification for a watcher in [`State::Due`]. The watcher stays in that
     /// state if it may have more notifications.
-    fn serve(&mut self, key: WatcherKey, steps: &mut usize) -> Option<Notice> {
+    fn serve(&mut self, key: WatcherKey, steps: &mut usize) -> Option<WatchNotification> {
         let id = key.1;
         let head = self.head;
         let compact_revision = self.revisions.compacted;
@@ -108,7 +110,7 @@ impl Table {
             watcher.last_sent = last.kv.mod_revision;
             watcher.has_had_events = true;
             watcher.wants_progress = false;
-            return Some(Notice::Events { id, revision: watcher.next - 1, events });
+            return Some(WatchNotification::Events { id, revision: watcher.next - 1, events });
         }
         if watcher.next > head {
             let is_useful = watcher.progress_notify || head > watcher.last_sent.max(watcher.floor);
@@ -118,7 +120,8 @@ impl Table {
                 watcher.last_sent = head;
             }
             self.set_state(key, State::Idle);
-            return sends_progress.then_some(Notice::Progress { id: Some(id), revision: head });
+            return sends_progress
+                .then_some(WatchNotification::Progress { id: Some(id), revision: head });
         }
         if *steps >= STEPS_MAX {
             return None;
@@ -133,13 +136,13 @@ impl Table {
             return None;
         }
         self.cancel(key);
-        Some(Notice::Compacted { id, compact_revision })
+        Some(WatchNotification::Compacted { id, compact_revision })
     }
 
     /// Responds to a pending progress request for the whole stream. The client resumes after the
     /// reported revision, so the response waits until no watcher needs an earlier revision or
     /// starts at a later one.
-    fn requested_progress(&mut self, id: StreamId) -> Option<Notice> {
+    fn requested_progress(&mut self, id: StreamId) -> Option<WatchNotification> {
         let stream = self.streams.get_mut(&id)?;
         let (wanted, last) = stream.progress_wanted?;
         if stream.idle < stream.watchers.len() && !planted::is(PlantedBug::ProgressBeforeEvents) {
@@ -152,7 +155,7 @@ impl Table {
             return None;
         }
         stream.progress_wanted = (self.head < last).then_some((last, last));
-        Some(Notice::Progress { id: None, revision: self.head })
+        Some(WatchNotification::Progress { id: None, revision: self.head })
     }
 }
 

@@ -100,7 +100,7 @@ impl Fixture {
     }
 
     /// Returns the stream's next notification. Like a real task, it polls only after a wake-up.
-    fn poll(&mut self, stream: StreamId) -> Option<Notice> {
+    fn poll(&mut self, stream: StreamId) -> Option<WatchNotification> {
         let woken = &self.woken[&stream];
         while woken.0.load(Ordering::Relaxed) {
             match self.table.poll(stream, &Arc::clone(woken).into()) {
@@ -113,7 +113,7 @@ impl Fixture {
     }
 
     /// Runs the table until no work remains, and returns all notifications of `stream`.
-    fn drain(&mut self, stream: StreamId) -> Vec<Notice> {
+    fn drain(&mut self, stream: StreamId) -> Vec<WatchNotification> {
         let mut notices = Vec::new();
         loop {
             let before = notices.len();
@@ -135,10 +135,10 @@ fn prefix(prefix: &str) -> WatchRequest {
     WatchRequest::new(KeyRange::prefix(prefix.to_owned()))
 }
 
-fn events_in(notices: &[Notice]) -> impl Iterator<Item = &Arc<Event>> {
-    notices
-        .iter()
-        .flat_map(|it| if let Notice::Events { events, .. } = it { &**events } else { &[] })
+fn events_in(notices: &[WatchNotification]) -> impl Iterator<Item = &Arc<Event>> {
+    notices.iter().flat_map(|it| {
+        if let WatchNotification::Events { events, .. } = it { &**events } else { &[] }
+    })
 }
 
 #[test]
@@ -209,8 +209,10 @@ fn a_watcher_starts_at_the_compacted_revision_but_not_below_it() {
     fixture.revisions.compacted = 4;
     let stream = fixture.open();
     let id = fixture.create(stream, &prefix("a").starting_at(3));
-    let ended =
-        [Notice::Created { id, revision: 6 }, Notice::Compacted { id, compact_revision: 4 }];
+    let ended = [
+        WatchNotification::Created { id, revision: 6 },
+        WatchNotification::Compacted { id, compact_revision: 4 },
+    ];
     assert_eq!(fixture.drain(stream), ended);
     assert!(!fixture.table.cancel((stream, id)));
     fixture.create(stream, &prefix("a").starting_at(4));
@@ -227,24 +229,27 @@ fn a_progress_notification_waits_until_every_watcher_has_started_and_caught_up()
     fixture.wait(4);
     assert_eq!(fixture.drain(stream), []);
     fixture.wait(1);
-    assert_eq!(fixture.drain(stream), [Notice::Progress { id: Some(quiet), revision: 2 }]);
+    assert_eq!(
+        fixture.drain(stream),
+        [WatchNotification::Progress { id: Some(quiet), revision: 2 }]
+    );
 
     fixture.put("a");
     fixture.create(stream, &prefix("a").starting_at(2));
     fixture.table.request_progress(stream);
     let notices = fixture.drain(stream);
     assert_eq!(events_in(&notices).count(), 2);
-    assert_eq!(notices.last(), Some(&Notice::Progress { id: None, revision: 3 }));
+    assert_eq!(notices.last(), Some(&WatchNotification::Progress { id: None, revision: 3 }));
 
     fixture.table.cancel((stream, quiet));
     let early = WatchRequest { progress_notify: true, ..prefix("q").starting_at(9) };
     let id = fixture.create(stream, &early);
     fixture.table.request_progress(stream);
-    assert_eq!(fixture.drain(stream), [Notice::Created { id, revision: 3 }]);
+    assert_eq!(fixture.drain(stream), [WatchNotification::Created { id, revision: 3 }]);
     fixture.wait(5);
     assert_eq!(fixture.drain(stream), []);
     fixture.table.cancel((stream, id));
-    assert_eq!(fixture.drain(stream), [Notice::Progress { id: None, revision: 3 }]);
+    assert_eq!(fixture.drain(stream), [WatchNotification::Progress { id: None, revision: 3 }]);
 }
 
 #[test]
@@ -264,11 +269,17 @@ fn an_idle_watcher_gets_unrequested_progress_before_its_revision_is_compacted() 
         fixture.drain(stream)
     };
     assert_eq!(after_a_quarter(None), [], "there is no progress");
-    assert_eq!(after_a_quarter(Some("a")), [Notice::Progress { id: Some(id), revision: 2 }]);
+    assert_eq!(
+        after_a_quarter(Some("a")),
+        [WatchNotification::Progress { id: Some(id), revision: 2 }]
+    );
     assert_eq!(after_a_quarter(None), []);
     assert_eq!(after_a_quarter(Some("q")), [], "it is not quiet");
     assert_eq!(after_a_quarter(None), [], "its event has told it");
-    assert_eq!(after_a_quarter(Some("a")), [Notice::Progress { id: Some(id), revision: 4 }]);
+    assert_eq!(
+        after_a_quarter(Some("a")),
+        [WatchNotification::Progress { id: Some(id), revision: 4 }]
+    );
 }
 
 #[test]
@@ -297,8 +308,13 @@ fn a_failed_history_read_cancels_only_the_watchers_of_the_affected_key_range() {
         }
     }
     assert_eq!(notices.len(), 2, "{notices:?}");
-    assert!(notices.contains(&Notice::Cancelled { id: large, reason: "too large".to_owned() }));
-    assert!(notices.iter().any(|it| matches!(it, Notice::Events { id, .. } if *id == small)));
+    assert!(
+        notices
+            .contains(&WatchNotification::Cancelled { id: large, reason: "too large".to_owned() })
+    );
+    assert!(
+        notices.iter().any(|it| matches!(it, WatchNotification::Events { id, .. } if *id == small))
+    );
 }
 
 #[test]
@@ -322,7 +338,7 @@ fn invalid_watchers_and_watchers_above_the_limit_are_rejected() {
     assert_eq!(create(None, b"a", b""), Err(WatchRefusal::TooMany));
     assert_eq!(fixture.table.open(), Err(WatchRefusal::TooMany));
     let pool = fixture.table.charge.account().pool().clone();
-    assert_eq!(pool.take_refusals(), [Consumer::Watchers]);
+    assert_eq!(pool.take_refusals(), [SharedBufferKind::Watchers]);
 
     fixture.table.close(stream);
     while fixture.table.work() {
@@ -363,20 +379,28 @@ impl ModelWatcher {
 
 type Model = BTreeMap<WatcherKey, ModelWatcher>;
 
-fn check_notice(fixture: &Fixture, all: &mut Model, stream: StreamId, notice: Notice, seed: u64) {
+fn check_notice(
+    fixture: &Fixture,
+    all: &mut Model,
+    stream: StreamId,
+    notice: WatchNotification,
+    seed: u64,
+) {
     let mut one = |id| all.remove(&(stream, id)).unwrap_or_else(|| panic!("seed {seed}"));
     let (id, mut watcher, revision, events) = match notice {
-        Notice::Created { id, revision } => {
+        WatchNotification::Created { id, revision } => {
             let mut watcher = one(id);
             watcher.through = Some(watcher.request.start_revision.map_or(revision, |it| it - 1));
             return drop(all.insert((stream, id), watcher));
         }
-        Notice::Compacted { id, compact_revision } => {
+        WatchNotification::Compacted { id, compact_revision } => {
             return assert!(one(id).through.unwrap() + 1 < compact_revision, "seed {seed}");
         }
-        Notice::Events { id, revision, events } => (id, one(id), revision, events),
-        Notice::Progress { id: Some(id), revision } => (id, one(id), revision, Vec::new()),
-        Notice::Progress { id: None, revision } => {
+        WatchNotification::Events { id, revision, events } => (id, one(id), revision, events),
+        WatchNotification::Progress { id: Some(id), revision } => {
+            (id, one(id), revision, Vec::new())
+        }
+        WatchNotification::Progress { id: None, revision } => {
             let of_stream = all.iter_mut().filter(|(key, _)| key.0 == stream);
             return of_stream.for_each(|(_, it)| it.receive(&fixture.history, revision, &[], seed));
         }
@@ -473,5 +497,8 @@ fn a_change_that_takes_seconds_to_dispatch_reaches_all_its_watchers() {
         fixture.wait(3);
     }
     let notices = fixture.drain(stream);
-    assert_eq!(notices.iter().filter(|it| matches!(it, Notice::Events { .. })).count(), count);
+    assert_eq!(
+        notices.iter().filter(|it| matches!(it, WatchNotification::Events { .. })).count(),
+        count
+    );
 }

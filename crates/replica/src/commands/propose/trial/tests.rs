@@ -134,9 +134,9 @@ fn put(out: &mut Vec<u8>, words: &[&str]) {
 }
 
 /// Every channel has three subscribers.
-struct ThreeSubscribers;
+struct FixedSubscriberCounts;
 
-impl crate::SubscriberCounts for ThreeSubscribers {
+impl crate::SubscriberCounts for FixedSubscriberCounts {
     fn frozen(&self) -> crate::PubSubQueryFn {
         Box::new(|_, _| Some(Reply::Int(3)))
     }
@@ -179,7 +179,7 @@ impl TrialFixture {
             clients: None,
             format: self.format,
             catalog: &self.leader.catalog().clone(),
-            node: &ScriptNodeInfo::new(&ThreeSubscribers, SharedScriptState::default()),
+            node: &ScriptNodeInfo::new(&FixedSubscriberCounts, SharedScriptState::default()),
         };
         let scripts = count(parts);
         let state = self.leader.keyspace_mut();

@@ -41,7 +41,7 @@ struct NodeFlags {
 
 /// The state that the test shares with the nodes' start-up code and with the client.
 #[derive(Default)]
-pub(super) struct Shared {
+pub(super) struct SharedState {
     /// The flags of each node that has not been removed, by host number.
     nodes: RefCell<BTreeMap<u64, NodeFlags>>,
     /// The keys whose writes were acknowledged. Each key is also its own value.
@@ -49,7 +49,7 @@ pub(super) struct Shared {
     pub(super) stops_writing: Cell<bool>,
 }
 
-impl Shared {
+impl SharedState {
     fn addresses(&self) -> BTreeMap<u64, String> {
         let nodes = self.nodes.borrow();
         nodes.iter().map(|(number, flags)| (*number, format!("n{number}:{}", flags.port))).collect()
@@ -90,7 +90,7 @@ impl Shared {
 
 pub(super) struct TestCluster {
     pub(super) sim: Sim,
-    pub(super) shared: Rc<Shared>,
+    pub(super) shared: Rc<SharedState>,
     pub(super) location: FakeBucket,
     /// False if the nodes that join later have default flags, and thus no backup location.
     pub(super) all_archive: bool,
@@ -114,7 +114,7 @@ impl TestCluster {
         // If only one node has a backup location, some shard soon has no replica on that node. With
         // three such nodes, a shard rarely leaves all of them.
         let archivers = if seed.is_multiple_of(3) { 3 } else { 1 };
-        let (shared, location) = (Rc::<Shared>::default(), FakeBucket::default());
+        let (shared, location) = (Rc::<SharedState>::default(), FakeBucket::default());
         let flags = NodeFlags { port: PORT, entry: JoinMethod::Joins };
         shared.nodes.borrow_mut().extend([1, 2, 3].map(|number| (number, flags)));
         let look = move |spec: &mut NodeSpec| {

@@ -210,7 +210,7 @@ fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
         kind,
         number,
         part,
-        demand: crate::context::admission::demand::WriteDemand::default(),
+        demand: crate::context::admission::demand::WriteCostEstimate::default(),
     });
     let (reply_handle, part) =
         session.release(writes.accepts_reads(), &ScanReadCounter::default()).unwrap();
