@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use quorate_client::redis::connection::{field, items};
 use quorate_rdb::{
-    Field, Group, Id, KeyMeta, Kind, PendingEntry, StreamMeta, ValuePiece, document,
+    EntryId, Field, Group, KeyMeta, Kind, PendingEntry, StreamMeta, ValuePiece, document,
 };
 use quorate_resp::Value;
 
@@ -46,7 +46,7 @@ pub(crate) enum MatchRule {
 /// The state of a consumer group, accumulated over the pieces of its stream.
 #[derive(Default)]
 struct GroupSummary {
-    last: Id,
+    last: EntryId,
     read: Option<u64>,
     /// How many pending entries each consumer has.
     consumers: BTreeMap<Vec<u8>, u64>,

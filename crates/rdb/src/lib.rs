@@ -28,7 +28,7 @@ mod write;
 pub use error::{Cause, Error};
 pub use format::Version;
 pub use piece::{
-    Consumer, Entry, Field, Group, Id, KeyMeta, Kind, PendingEntry, PieceSize, QuotedName,
+    Consumer, Entry, EntryId, Field, Group, KeyMeta, Kind, PendingEntry, PieceSize, QuotedName,
     StreamMeta, ValuePiece,
 };
 pub use quorate_api::backup::Target;

@@ -90,14 +90,14 @@ pub struct Field {
 
 /// The ID of a stream's entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Id {
+pub struct EntryId {
     /// The milliseconds part.
     pub ms: u64,
     /// The sequence number.
     pub seq: u64,
 }
 
-impl Id {
+impl EntryId {
     pub(crate) fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.ms) << 64 | u128::from(self.seq)).to_be_bytes()
     }
@@ -108,7 +108,7 @@ impl Id {
     }
 }
 
-impl fmt::Display for Id {
+impl fmt::Display for EntryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.ms, self.seq)
     }
@@ -118,7 +118,7 @@ impl fmt::Display for Id {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The entry's ID.
-    pub id: Id,
+    pub id: EntryId,
     /// The field names and values, alternating.
     pub fields: Vec<Vec<u8>>,
 }
@@ -137,9 +137,9 @@ impl Entry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamMeta {
     /// The last generated ID.
-    pub last: Id,
+    pub last: EntryId,
     /// The highest ID that was deleted.
-    pub deleted: Id,
+    pub deleted: EntryId,
     /// How many entries were ever added.
     pub added: u64,
 }
@@ -150,7 +150,7 @@ pub struct Group {
     /// The group's name.
     pub name: Vec<u8>,
     /// The last ID that was delivered.
-    pub last: Id,
+    pub last: EntryId,
     /// The group's `entries-read` counter, if it is known.
     pub read: Option<u64>,
     /// The consumers. Entries that XNACK has released belong to a consumer with an empty name.
@@ -174,7 +174,7 @@ pub struct Consumer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingEntry {
     /// The entry's ID.
-    pub id: Id,
+    pub id: EntryId,
     /// The time of the last delivery, in Unix milliseconds.
     pub delivered_ms: u64,
     /// The delivery count.

@@ -5,7 +5,7 @@ mod dumps;
 mod files;
 mod mutations;
 
-use crate::{Consumer, Entry, Field, Group, Id, PendingEntry, StreamMeta, ValuePiece};
+use crate::{Consumer, Entry, EntryId, Field, Group, PendingEntry, StreamMeta, ValuePiece};
 
 fn words(words: &[&str]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
@@ -25,14 +25,14 @@ fn zset(members: &[(&str, f64)]) -> ValuePiece {
     )
 }
 
-fn id(ms: u64, seq: u64) -> Id {
-    Id { ms, seq }
+fn id(ms: u64, seq: u64) -> EntryId {
+    EntryId { ms, seq }
 }
 
 /// A stream of `count` entries, all of which are pending for one consumer.
 fn stream(count: u64) -> Vec<ValuePiece> {
     let ids = || (1..=count).map(|ms| id(ms, ms % 3));
-    let fields = |id: Id| words(&[if id.seq == 0 { "other" } else { "f" }, &id.to_string()]);
+    let fields = |id: EntryId| words(&[if id.seq == 0 { "other" } else { "f" }, &id.to_string()]);
     let last = ids().next_back().unwrap_or_default();
     let pending = ids().map(|id| PendingEntry { id, delivered_ms: 70 + id.ms, count: 2 }).collect();
     let consumer = Consumer { name: b"c".into(), seen_ms: 9, active_ms: Some(9), pending };

@@ -19,7 +19,7 @@
 use quorate_api::stream_fields;
 
 use crate::format::{UNKNOWN, known};
-use crate::piece::{Consumer, Entry, Group, Id, PendingEntry, StreamMeta, ValuePiece};
+use crate::piece::{Consumer, Entry, EntryId, Group, PendingEntry, StreamMeta, ValuePiece};
 
 const ENTRY: u8 = 0;
 const GROUP: u8 = 1;
@@ -149,8 +149,8 @@ pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<ValuePiece>>
     Some(entries.into_iter().chain(rest).collect())
 }
 
-fn id(word: &mut &[u8]) -> Option<Id> {
-    word.split_off(..16)?.try_into().ok().map(Id::from_bytes)
+fn id(word: &mut &[u8]) -> Option<EntryId> {
+    word.split_off(..16)?.try_into().ok().map(EntryId::from_bytes)
 }
 
 fn number(word: &mut &[u8]) -> Option<u64> {

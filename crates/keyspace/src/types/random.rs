@@ -25,8 +25,8 @@ use crate::store::hint::EXPECTED_MAX;
 /// The average number of elements in a sampling window. Smaller windows need a larger share of
 /// empty indexes; larger windows make the engine skip more elements.
 const WINDOW_ELEMENTS: u64 = 64;
-/// The number of possible indexes in a window: two standard deviations above the average number of
-/// elements.
+/// An attempt picks an element's index within its window (a range of name hashes) below this bound,
+/// which is two standard deviations above the average number of elements in a window.
 const WINDOW_PLACES: u64 = 80;
 /// Up to this many elements, an element is chosen by scanning all of them.
 const FEW: u64 = 256;

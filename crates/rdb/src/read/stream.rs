@@ -19,7 +19,7 @@ use self::node::NodeReader;
 use super::input::Input;
 use crate::error::Cause;
 use crate::format::form;
-use crate::piece::{Entry, Id, PieceSize, StreamMeta, ValuePiece};
+use crate::piece::{Entry, EntryId, PieceSize, StreamMeta, ValuePiece};
 
 /// A stream that is being read. Each newer `form` has a higher number, and includes all fields of
 /// the older ones.
@@ -42,12 +42,12 @@ struct EntriesReader {
     node: Option<NodeReader>,
     /// The number of entries read so far, and the IDs of the first and the last.
     count: u64,
-    first: Option<Id>,
-    last: Id,
+    first: Option<EntryId>,
+    last: EntryId,
 }
 
-fn id(input: &mut Input<impl BufRead>) -> Result<Id, Cause> {
-    Ok(Id { ms: input.number()?, seq: input.number()? })
+fn id(input: &mut Input<impl BufRead>) -> Result<EntryId, Cause> {
+    Ok(EntryId { ms: input.number()?, seq: input.number()? })
 }
 
 impl StreamReader {
@@ -129,7 +129,7 @@ impl EntriesReader {
             input.spoil(Cause::Damaged("a stream's length or last ID does not match its entries"));
         }
         if form < form::STREAM_2 {
-            return Ok(StreamMeta { last, deleted: Id::default(), added: count });
+            return Ok(StreamMeta { last, deleted: EntryId::default(), added: count });
         }
         let _first = id(input)?;
         Ok(StreamMeta { last, deleted: id(input)?, added: input.number()? })

@@ -3,13 +3,13 @@
 use super::listpack::Listpack;
 use super::{put_number, put_string};
 use crate::format::{UNKNOWN, form};
-use crate::piece::{Consumer, Entry, Group, Id, PendingEntry, PieceSize};
+use crate::piece::{Consumer, Entry, EntryId, Group, PendingEntry, PieceSize};
 
 /// The most entries of a node, as in Redis.
 const NODE_ENTRIES_MAX: usize = 100;
 const SAME_FIELDS: i64 = 2;
 
-pub(super) fn put_id(out: &mut Vec<u8>, id: Id) {
+pub(super) fn put_id(out: &mut Vec<u8>, id: EntryId) {
     put_number(out, id.ms);
     put_number(out, id.seq);
 }
@@ -77,7 +77,7 @@ pub enum GroupPart {
     /// A consumer without its pending entries, and the number of those entries.
     Consumer(Consumer, u64),
     /// The IDs of the current consumer's next pending entries.
-    Owned(Vec<Id>),
+    Owned(Vec<EntryId>),
 }
 
 /// Appends a whole group.

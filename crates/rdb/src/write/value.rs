@@ -6,7 +6,7 @@ use super::stream::{self, GroupPart, put_id};
 use super::{Target, put_number, put_string};
 use crate::document;
 use crate::format::{UNKNOWN, form, module};
-use crate::piece::{Entry, Field, Group, Id, Kind, ValuePiece};
+use crate::piece::{Entry, EntryId, Field, Group, Kind, ValuePiece};
 
 /// Redis keeps the deadline of a field in 48 bits, and refuses a file with a later one.
 const REDIS_FIELD_MS_MAX: u64 = (1 << 48) - 1;
@@ -21,7 +21,7 @@ pub struct ValueSummary {
     earliest_ms: Option<u64>,
     latest_ms: Option<u64>,
     nodes: u64,
-    first: Option<Id>,
+    first: Option<EntryId>,
     groups: u64,
     last_group: Option<Vec<u8>>,
     is_disputed: bool,

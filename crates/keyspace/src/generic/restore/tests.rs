@@ -3,7 +3,7 @@
 
 use quorate_api::{Reply, stream_fields};
 use quorate_rdb::{
-    CommandBuilder, Consumer, DumpReader, Entry, Field, Group, Id, PendingEntry, StreamMeta,
+    CommandBuilder, Consumer, DumpReader, Entry, EntryId, Field, Group, PendingEntry, StreamMeta,
     ValuePiece, words,
 };
 
@@ -20,7 +20,7 @@ fn values() -> Vec<Vec<ValuePiece>> {
         let deadline_ms = (n > 2000).then_some(1_800_000_000_000 + n);
         Field { value: name.clone(), name, deadline_ms }
     };
-    let id = |ms| Id { ms, seq: 1 };
+    let id = |ms| EntryId { ms, seq: 1 };
     let entry = |ms| Entry { id: id(ms), fields: vec![b"f".into(), b"v".into()] };
     // The first entries are pending although they were trimmed from the stream.
     let pending =

@@ -42,8 +42,8 @@ impl Default for Stage {
     }
 }
 
-fn id(StreamId { ms, seq }: StreamId) -> rdb::Id {
-    rdb::Id { ms, seq }
+fn id(StreamId { ms, seq }: StreamId) -> rdb::EntryId {
+    rdb::EntryId { ms, seq }
 }
 
 /// Returns the ID at which to continue after `found`, or `None` if there are no more entries.

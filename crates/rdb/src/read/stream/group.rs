@@ -16,7 +16,7 @@ use std::io::BufRead;
 use super::id;
 use crate::error::Cause;
 use crate::format::{form, known};
-use crate::piece::{Consumer, Group, Id, PendingEntry, PieceSize, StreamMeta};
+use crate::piece::{Consumer, EntryId, Group, PendingEntry, PieceSize, StreamMeta};
 use crate::read::input::Input;
 
 /// The groups that are being read.
@@ -25,7 +25,7 @@ pub(super) struct GroupsReader {
     form: u8,
     counters: StreamMeta,
     /// The ID of the stream's first entry.
-    first: Option<Id>,
+    first: Option<EntryId>,
     left: u64,
     open: Option<CurrentGroup>,
 }
@@ -48,7 +48,7 @@ impl GroupsReader {
     pub(super) fn begin(
         form: u8,
         counters: StreamMeta,
-        first: Option<Id>,
+        first: Option<EntryId>,
         input: &mut Input<impl BufRead>,
     ) -> Result<Self, Cause> {
         Ok(Self { form, counters, first, left: input.number()?, open: None })
@@ -103,7 +103,7 @@ impl GroupsReader {
         };
         let mut pending = Vec::new();
         for _ in 0..input.number()? {
-            let id = Id::from_bytes(input.array()?);
+            let id = EntryId::from_bytes(input.array()?);
             pending.push((
                 PendingEntry { id, delivered_ms: input.u64()?, count: input.number()? },
                 false,
@@ -121,7 +121,7 @@ impl GroupsReader {
 
     /// Derives `entries-read` for a group whose last delivered ID is `id`, if that is possible
     /// without counting entries.
-    fn read_up_to(&self, id: Id) -> Option<u64> {
+    fn read_up_to(&self, id: EntryId) -> Option<u64> {
         match self.first {
             Some(first) if id != self.counters.last => (id <= first).then(|| (id == first).into()),
             _ => Some(self.counters.added),
@@ -153,7 +153,7 @@ impl CurrentGroup {
 
     /// Reads the ID of a pending entry, which must have no other owner.
     fn claim(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<PendingEntry>, Cause> {
-        let id = Id::from_bytes(input.array()?);
+        let id = EntryId::from_bytes(input.array()?);
         let at = self.pending.binary_search_by_key(&id, |(pending, _)| pending.id);
         if let Some((pending, is_owned @ false)) = at.ok().and_then(|at| self.pending.get_mut(at)) {
             *is_owned = true;

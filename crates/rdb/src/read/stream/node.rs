@@ -9,7 +9,7 @@
 use quorate_api::limits::ARGS_MAX;
 
 use crate::error::Cause;
-use crate::piece::{Entry, Id};
+use crate::piece::{Entry, EntryId};
 use crate::read::pack::{Encoding, PackedReader};
 
 const DELETED: i64 = 1;
@@ -20,7 +20,7 @@ const DAMAGED: Cause = Cause::Damaged("a node of a stream is malformed");
 /// A node that is being read.
 #[derive(Debug)]
 pub(super) struct NodeReader {
-    id: Id,
+    id: EntryId,
     pack: PackedReader,
     /// The field names of the node's master entry, which most entries share.
     names: Vec<Vec<u8>>,
@@ -30,7 +30,7 @@ pub(super) struct NodeReader {
 
 impl NodeReader {
     pub(super) fn new(id: &[u8], pack: Vec<u8>) -> Result<Self, Cause> {
-        let id = Id::from_bytes(id.try_into().map_err(|_| DAMAGED)?);
+        let id = EntryId::from_bytes(id.try_into().map_err(|_| DAMAGED)?);
         let mut pack = PackedReader::new(Encoding::Listpack, pack)?;
         let (left, _deleted) = (pack.number()?, pack.number()?);
         let names = (0..fields(&mut pack)?).map(|_| pack.text()).collect::<Result<_, _>>()?;
@@ -44,7 +44,7 @@ impl NodeReader {
         while !pack.is_empty() {
             let flags = pack.number()?;
             let ms = self.id.ms.wrapping_add_signed(pack.number()?);
-            let id = Id { ms, seq: self.id.seq.wrapping_add_signed(pack.number()?) };
+            let id = EntryId { ms, seq: self.id.seq.wrapping_add_signed(pack.number()?) };
             let is_same = flags & SAME_FIELDS != 0;
             let count = if is_same { self.names.len() } else { 2 * fields(pack)? };
             let words = (0..count).map(|_| pack.text()).collect::<Result<Vec<_>, _>>()?;
