@@ -172,8 +172,6 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     if from.node == 0 {
         return vec![leader(from)];
     }
-    let mut findings = vec![leader(from), voters(from)];
-    findings.extend(rules::placement(from));
     let (mut members, mut strangers) = (Vec::new(), Vec::new());
     for one in met {
         match another_node(from, one) {
@@ -183,6 +181,8 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
         }
     }
     let met = members.as_slice();
+    let mut findings = vec![leader(from), voters_that_respond(from, met)];
+    findings.extend(rules::placement(from));
     findings.extend(met.iter().map(answers).chain(strangers));
     let mut answered = Vec::from_iter(met.iter().filter_map(|met| met.report.as_ref().ok()));
     // A new member does not list itself as a member until it has received a snapshot.
@@ -193,6 +193,17 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     findings.extend(rules::of_cluster(from, &answered, &Vec::from_iter(clocks)));
     findings.extend(answered.into_iter().flat_map(rules::of_member));
     findings
+}
+
+/// Like [`voters`], but advises no replacement if the unreachable voters respond to this command.
+fn voters_that_respond(from: &Report, met: &[MemberReport]) -> Finding {
+    let mut finding = voters(from);
+    let responds = |node| met.iter().any(|it| it.node == node && it.report.is_ok());
+    let mut unreachable = from.members.iter().filter(|it| it.voter && !it.alive).peekable();
+    if unreachable.peek().is_some() && unreachable.all(|it| responds(it.node)) {
+        "all voters are running, so repair the links between them".clone_into(&mut finding.advice);
+    }
+    finding
 }
 
 /// Returns a finding if a different node responds at the member's address.
@@ -352,6 +363,20 @@ mod tests {
         assert_eq!(finding.state, Severity::Wrong);
         assert!(finding.advice.contains("quorate recover"), "{finding:?}");
         assert!(!finding.advice.contains("replace"), "{finding:?}");
+    }
+
+    #[test]
+    fn a_broken_link_to_the_leader_is_no_reason_to_recover_or_replace() {
+        let mut from = Report { leader: 0, ..report() };
+        for (member, is_alive) in from.members.iter_mut().zip([true, true, false]) {
+            (member.voter, member.leader, member.alive) = (true, false, is_alive);
+        }
+        let all = from.members.iter().map(|it| met(&Report { node: it.node, ..report() }, 0));
+        for finding in [leader(&from), voters_that_respond(&from, &Vec::from_iter(all))] {
+            assert_eq!(finding.state, Severity::Wrong);
+            assert!(finding.advice.contains("links"), "{finding:?}");
+        }
+        assert!(voters_that_respond(&from, &[]).advice.contains("replace"));
     }
 
     #[test]

@@ -106,10 +106,17 @@ pub fn leader(from: &Report) -> Finding {
              existing cluster, add it through a member: `quorate member add HOST:PORT --addr \
              MEMBER`",
         ),
-        None => Finding::new("leader", Severity::Wrong, "no leader is known", BRING_BACK),
+        None => {
+            let voters = || from.members.iter().filter(|member| member.voter);
+            let has_majority = voters().filter(|it| it.alive).count() > voters().count() / 2;
+            let advice = if has_majority { CHECK_VOTERS } else { BRING_BACK };
+            Finding::new("leader", Severity::Wrong, "no leader is known", advice)
+        }
     }
 }
 
+const CHECK_VOTERS: &str = "a majority is reachable, so check the links, clocks and disks of the \
+                            voters; another member may have a leader";
 pub(super) const BRING_BACK: &str = "restart or reconnect voters until a majority is reachable; \
                                      if they are permanently lost, run \
                                      `quorate recover --data-dir DIR --dry-run`";

@@ -87,7 +87,8 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
         return Some(Finding::well(WHAT, found));
     }
     let advice = "shard leadership is rebalanced automatically within a minute, but is never \
-                  transferred to a voter that is lagging, or has a slow disk or a wrong clock";
+                  transferred to a voter that is lagging, or has a slow disk, a wrong clock or a \
+                  broken link";
     Some(Finding::new(WHAT, Severity::Advice, found, advice))
 }
 

@@ -85,9 +85,10 @@ fn advice(replica: &Replica, node: NodeId, name: &str) -> String {
         ),
         Some(_) => "it has no vote".to_owned(),
         None => format!(
-            "if it is gone for good, start a new node that neither bootstraps nor joins by itself, \
-             and run: `quorate member replace {name} HOST:PORT`. If it has only lost its disk, \
-             start it as before, and leave the address out"
+            "check the node and the network. If it is permanently lost, start a new node that \
+             neither bootstraps nor joins by itself, and run: `quorate member replace {name} \
+             HOST:PORT`. If it has only lost its disk, start it as before, and leave the address \
+             out"
         ),
     }
 }

@@ -36,7 +36,7 @@ fn can_serve_clients(replica: &Replica) -> bool {
 }
 
 /// True if the replica and the voters that it reaches form a majority.
-fn reaches_majority(replica: &Replica) -> bool {
+pub(super) fn reaches_majority(replica: &Replica) -> bool {
     let voters = &replica.configuration().voters;
     let is_reachable = |node: &&NodeId| **node == replica.node() || replica.has_bulk_link(**node);
     voters.iter().filter(is_reachable).count() > voters.len() / 2
@@ -61,7 +61,7 @@ impl PartitionDetector {
     }
 
     /// Notifies the protocol front-ends that a member was added or removed, or that a member's
-    /// address or reachability has changed.
+    /// address, reachability or clock has changed.
     pub(crate) fn members_changed(&self) {
         self.changes.send_replace(());
     }

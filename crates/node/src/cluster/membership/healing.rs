@@ -235,11 +235,10 @@ impl HealthTracker {
                 caught_up_for,
                 healthy_for,
                 is_receiving_snapshot,
+                has_broken_link: gossip.machines.compare_links(replica, node).is_lt(),
             })
         });
         let is_chosen = manual.0.is_some_and(|at| replica.now().since(at) < MANUAL_TRANSFER_HOLD);
-        let has_broken_link =
-            |voter: &NodeId| gossip.machines.compare_links(replica, *voter).is_lt();
         Some(PolicyInput {
             policy: members.policy()?,
             leader: replica.node(),
@@ -247,7 +246,6 @@ impl HealthTracker {
             since_swap: self.since_swap,
             may_shrink: has_placement(replica),
             may_transfer: !is_chosen
-                && !replica.configuration().voters.iter().any(has_broken_link)
                 && self.since_transfer.is_none_or(|it| it >= REBALANCE_INTERVAL),
         })
     }

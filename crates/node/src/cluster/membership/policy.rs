@@ -70,6 +70,8 @@ pub(super) struct ObservedMember<'a> {
     /// counts as healthy only after it has been up long enough to offset its recent downtime.
     pub(super) healthy_for: Option<Duration>,
     pub(super) is_receiving_snapshot: bool,
+    /// True if the member reaches fewer members than the leader does.
+    pub(super) has_broken_link: bool,
 }
 
 /// The inputs from which the member policy chooses its next step.
@@ -278,7 +280,7 @@ impl<'a> PolicyInput<'a> {
         }
         let own = rank(self.voters().find(|voter| voter.node == self.leader)?);
         let better = self.voters().filter(|it| rank(it) < own && self.is_stable(it.healthy_for));
-        let new = better.min_by_key(|it| rank(it))?;
+        let new = better.filter(|it| !it.has_broken_link).min_by_key(|it| rank(it))?;
         let reason = format!("{} is to lead, because it is in {}", new.name, new.zone);
         Some((Step::TransferLeadership(new.node), reason))
     }

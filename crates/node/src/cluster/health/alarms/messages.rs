@@ -9,6 +9,7 @@ use quorate_replica::Replica;
 
 use crate::cluster::archive::CoverageTracker;
 use crate::cluster::health::gossip::Gossip;
+use crate::cluster::health::isolation::reaches_majority;
 use crate::context::local::LocalNode;
 
 /// Additional inputs for the messages of backup, archive and shard alarms.
@@ -118,6 +119,10 @@ fn cause_and_advice(
     let who = &members.join(", ");
     let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());
     match kind {
+        AlarmKind::NoLeader if reaches_majority(replica) => plain(
+            &format!("no leader can be reached from {who}"),
+            "run `quorate doctor`, and check the links, clocks and disks of the voters",
+        ),
         AlarmKind::NoLeader => plain(
             &format!("no leader can be reached from {who}"),
             "restart the failed voters or fix the network until a majority is reachable; if the \

@@ -31,6 +31,7 @@ fn healthy_cluster<'a>(
         caught_up_for: Some(LONG),
         healthy_for: Some(LONG),
         is_receiving_snapshot: false,
+        has_broken_link: false,
     });
     let leader = NodeId(1);
     let members = members.collect();
@@ -143,6 +144,10 @@ fn the_preferred_leader_zone_gets_a_voter_and_then_the_leadership() {
     assert_eq!(reason(&now), "n4 takes the vote of n2, because the leader is to be in d");
     apply_step(&mut now, Step::Swap { old: NodeId(2), new: NodeId(4) });
     assert_eq!(reason(&now), "n4 is to lead, because it is in d");
+    now.members[2].has_broken_link = true;
+    assert_eq!(reason(&now), "n4 is to lead, because it is in d");
+    now.members[3].has_broken_link = true;
+    assert!(decide(&now).is_none());
 }
 
 #[test]
