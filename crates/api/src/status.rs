@@ -187,6 +187,9 @@ pub struct Status {
     pub is_cut_off: bool,
     /// True if this node is cut off, and cannot rely on other members to relay pub/sub messages.
     pub is_isolated: bool,
+    /// Set while this node's wall clock is far from the majority's: the Unix milliseconds that the
+    /// majority's clocks showed when this node's boot time clock was zero.
+    pub majority_epoch_ms: Option<i64>,
     /// Highest committed index.
     pub commit: u64,
     /// Highest applied index.

@@ -20,6 +20,8 @@ pub struct Topology {
     pub is_cut_off: bool,
     /// See [`Status::is_isolated`].
     pub is_isolated: bool,
+    /// See [`Status::majority_epoch_ms`].
+    pub majority_epoch_ms: Option<i64>,
     /// The cluster's only Raft group, or the root group in a sharded cluster. Empty unless the
     /// group's last known leader has a client address.
     pub groups: Vec<Group>,
@@ -146,8 +148,14 @@ impl Topology {
             followers: followers.into_iter().map(|member| Member::of(status, member)).collect(),
         });
         let masters = group.as_ref().map(|group| Master::all(status, group)).unwrap_or_default();
-        let Status { is_cut_off, is_isolated, .. } = *status;
-        Self { is_cut_off, is_isolated, groups: group.into_iter().collect(), masters }
+        let Status { is_cut_off, is_isolated, majority_epoch_ms, .. } = *status;
+        Self {
+            is_cut_off,
+            is_isolated,
+            majority_epoch_ms,
+            groups: group.into_iter().collect(),
+            masters,
+        }
     }
 
     /// Makes the root group's leader the master of all slots, and the other nodes its replicas.

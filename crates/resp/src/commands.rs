@@ -37,6 +37,7 @@ mod transaction;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::duration::millis;
 use quorate_api::{Args, CommandId as Id, Consistency, Reply, Spec};
 
 use crate::session::Session;
@@ -91,7 +92,11 @@ impl Session {
     }
 
     fn time(&self) -> Reply {
-        let wall = Duration::from_micros(self.server.env.clock.wall_us());
+        let clock = &self.server.env.clock;
+        let wall = match self.server.majority_epoch_ms.get() {
+            Some(ms) => Duration::from_millis(millis(clock.boottime().0).saturating_add_signed(ms)),
+            None => Duration::from_micros(clock.wall_us()),
+        };
         let part = |number: String| Reply::Bulk(Bytes::from(number));
         Reply::Array(vec![part(wall.as_secs().to_string()), part(wall.subsec_micros().to_string())])
     }

@@ -57,6 +57,7 @@ impl PerThreadServer {
         let topology = self.api().topology();
         let partition = PartitionState::of(&topology);
         self.partition.set(partition);
+        self.majority_epoch_ms.set(topology.majority_epoch_ms);
         self.publish_controls();
         if partition != PartitionState::None {
             let clients = self.shared.registry.all();

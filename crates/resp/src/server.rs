@@ -111,6 +111,8 @@ pub struct PerThreadServer {
     /// How a network partition affects this node, which determines the clients that must fail over.
     /// Updated by [`PerThreadServer::topology_changed`].
     pub(crate) partition: Cell<PartitionState>,
+    /// The clock that `TIME` shows while this node's own clock is wrong.
+    pub(crate) majority_epoch_ms: Cell<Option<i64>>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<CertificateProvider>,
     /// 40 random hexadecimal digits, new after each start.
@@ -202,6 +204,7 @@ impl PerThreadServer {
             is_cluster_mode: options.is_cluster_mode,
             announced: RefCell::default(),
             partition: Cell::default(),
+            majority_epoch_ms: Cell::default(),
             facts: options.facts,
             certificates: options.certificates,
             audit: options.audit,

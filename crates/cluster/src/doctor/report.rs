@@ -321,9 +321,9 @@ impl Report {
         let side = if ahead_ms < 0 { "ahead of" } else { "behind" };
         let found = format!("the log's time is {apart} {side} the wall clock of {}", self.id);
         let advice = "The wall clock was stepped, or the host was suspended. Check that the wall \
-                      clock is now correct. Earlier TTLs are unchanged, and absolute times follow \
-                      the wall clock. The difference disappears automatically; until then, select \
-                      a point to restore by its entry rather than by its time";
+                      clock is now correct. TTLs of up to an hour are unchanged, and absolute \
+                      times follow the wall clock. The difference disappears automatically; until \
+                      then, select a point to restore by its entry rather than by its time";
         Some((found, advice.to_owned()))
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod gossip;
 pub(crate) mod gossip_interval;
 pub(crate) mod isolation;
 pub(crate) mod machines;
+pub(crate) mod majority_clock;
 pub(crate) mod rejected_join;
 pub(crate) mod round_trips;
 pub(crate) mod split_brain;

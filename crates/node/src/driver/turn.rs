@@ -109,7 +109,9 @@ impl Driver {
         self.report_zone();
         self.history.on_tick(&self.replica);
         self.tick_leader();
-        if self.health.detector.check_members(&self.local, &self.replica, &mut self.events) {
+        if self.health.detector.check_members(&self.local, &self.replica, &mut self.events)
+            | self.health.gossip.follow_majority_clock(&self.replica)
+        {
             self.health.isolation.members_changed();
         }
         self.health.split_brain.update_replica(&self.local, &mut self.replica);

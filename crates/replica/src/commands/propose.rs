@@ -303,7 +303,7 @@ impl Proposer<'_> {
             tracing::warn!(
                 log_ms,
                 wall_ms,
-                "the wall clock was stepped; stored TTLs are unchanged"
+                "the wall clock was stepped; TTLs of up to an hour are unchanged"
             );
             self.on.timestamp.adopt(offset);
         }

@@ -33,7 +33,7 @@ pub const CLOCK_SKEW_MS_MAX: u64 = 5_000;
 const SKEW_MS: u64 = CLOCK_SKEW_MS_MAX + 1_000;
 /// A wall clock reading older than this is stale.
 const LATELY: Duration = Duration::from_secs(5);
-/// The longest time for which writes wait until the other voters confirm a backward step.
+/// The longest time for which writes wait until the other voters confirm a step.
 const CONFIRMATION: Duration = Duration::from_secs(1);
 /// For this long after a step, a new leader considers that no leader has recorded the step yet.
 const UNRECORDED: Duration = Duration::from_secs(60);
@@ -188,12 +188,14 @@ impl TimestampClock {
         is_stepped.then(|| self.offset.stepped(log_ms, wall_ms))
     }
 
-    /// Returns whether the wall clock has just been set back, and the other voters have yet to
-    /// confirm that step. Until then, a new absolute deadline would appear to have passed.
+    /// Returns whether the wall clock has just been stepped, and the other voters have yet to
+    /// confirm that step. Until then, a new absolute deadline would be wrong by the step.
     pub(crate) fn awaits_confirmation(&self, clock: &dyn Clock) -> bool {
         let (wall_ms, now) = (clock.wall_ms(), clock.boottime());
         self.near.is_some_and(|near| {
-            wall_ms + STEP_MS < near.wall_ms && now.since(near.at) < CONFIRMATION
+            near.agreement != PeerClockAgreement::Contradiction
+                && !near.leads_to(wall_ms, now)
+                && now.since(near.at) < CONFIRMATION
         })
     }
 
@@ -217,18 +219,14 @@ impl TimestampClock {
     }
 }
 
-/// Guesses whether a reboot has undone the recorded step, from the wall clock and its conversion to
-/// the log's time. An undone backward step looks like an outage as long as the step. After a large
-/// step, the earlier time wins, because the later one could expire all keys.
+/// Guesses whether a reboot has undone a recorded backward step, from the wall clock and its
+/// conversion to the log's time. That looks like an outage as long as the step. The guess only ever
+/// selects the earlier time, because the later one could expire all keys.
 fn is_undone(highest_ms: u64, wall_ms: u64, converted_ms: u64) -> bool {
     const DOWNTIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
     const LARGE_STEP_MS: u64 = 20 * 60 * 1000;
-    if converted_ms > wall_ms {
-        (wall_ms + STEP_MS >= highest_ms && converted_ms > wall_ms + LARGE_STEP_MS)
-            || converted_ms > highest_ms + DOWNTIME_MS_MAX
-    } else {
-        converted_ms + SKEW_MS < highest_ms
-    }
+    (wall_ms + STEP_MS >= highest_ms && converted_ms > wall_ms + LARGE_STEP_MS)
+        || converted_ms > wall_ms.max(highest_ms + DOWNTIME_MS_MAX)
 }
 
 /// The lowest and highest value at `now` of an estimate that was `from_us` at `since`.
@@ -404,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backward_step_awaits_its_confirmation_for_at_most_a_second() {
+    fn a_step_awaits_its_confirmation_for_at_most_a_second() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         timestamps.found_near(
             START_MS,
@@ -414,11 +412,16 @@ mod tests {
         );
         let (behind_ms, ahead_ms) = (START_MS - HOUR_MS, START_MS + HOUR_MS);
         for (mono_ms, wall_ms, awaits) in
-            [(99, START_MS, false), (99, ahead_ms, false), (99, behind_ms, true), (1_000, 0, false)]
+            [(99, START_MS, false), (99, ahead_ms, true), (99, behind_ms, true), (1_000, 0, false)]
         {
             set(&manual_clock, mono_ms, wall_ms);
             assert_eq!(timestamps.awaits_confirmation(&manual_clock), awaits, "{wall_ms}");
         }
+        // In a tie, the reading is the earliest of the clocks, and nobody can confirm a step.
+        let (now, tie) = (manual_clock.boottime(), PeerClockAgreement::Contradiction);
+        timestamps.found_near(START_MS, now, tie, ClockOffset::default());
+        set(&manual_clock, 1_000, ahead_ms);
+        assert!(!timestamps.awaits_confirmation(&manual_clock));
     }
 
     #[test]
@@ -436,9 +439,23 @@ mod tests {
                     offset,
                 );
                 timestamps.lead_from(START_MS, offset, &manual_clock);
-                assert_eq!(timestamps.now_ms(&manual_clock), START_MS + 5_000);
+                // The downtime does not count if the clock is behind the log.
+                let downtime_ms = if restarted_ms < wall_ms { 0 } else { 5_000 };
+                assert_eq!(timestamps.now_ms(&manual_clock), START_MS + downtime_ms);
                 assert_eq!(timestamps.step(&manual_clock).is_some(), is_undone);
             }
+        }
+    }
+
+    #[test]
+    fn a_reboot_with_a_slow_clock_after_a_forward_step_expires_no_key_early() {
+        let offset = ClockOffset::default().stepped(START_MS, START_MS + 8 * HOUR_MS);
+        for behind_ms in [15_000, HOUR_MS, 5 * HOUR_MS, 8 * HOUR_MS, 30 * HOUR_MS] {
+            let (manual_clock, mut timestamps) =
+                (ManualClock::default(), TimestampClock::default());
+            set(&manual_clock, 0, offset.wall_ms - behind_ms);
+            timestamps.lead_from(START_MS, offset, &manual_clock);
+            assert_eq!(timestamps.now_ms(&manual_clock), START_MS, "{behind_ms} ms");
         }
     }
 

@@ -20,6 +20,7 @@ pub(crate) struct MainThreadSnapshot {
     pause: Option<ClientPause>,
     is_draining: bool,
     partition: PartitionState,
+    majority_epoch_ms: Option<i64>,
     /// The number of times that CONFIG RESETSTAT has run.
     resets: u64,
 }
@@ -36,6 +37,7 @@ impl PerThreadServer {
                 pause: self.pause.get(),
                 is_draining: self.draining.get(),
                 partition: self.partition.get(),
+                majority_epoch_ms: self.majority_epoch_ms.get(),
                 resets: main_snapshot.resets,
             };
         });
@@ -57,6 +59,7 @@ impl PerThreadServer {
         self.pause.set(new.pause);
         self.draining.set(new.is_draining);
         self.partition.set(new.partition);
+        self.majority_epoch_ms.set(new.majority_epoch_ms);
         if new.resets != current.resets {
             self.counters.clear();
         }

@@ -22,6 +22,7 @@ use quorate_replica::{CLOCK_SKEW_MS_MAX, NodeMemoryUsage, PeerClockAgreement, Re
 use super::gossip_interval::GossipInterval;
 use crate::cluster::health::disk::report::DiskReport;
 use crate::cluster::health::machines::NodeReports;
+use crate::cluster::health::majority_clock::MajorityClock;
 use crate::context::local::LocalNode;
 
 /// In a sharded cluster, nodes count as equally full if their available memory differs by at most
@@ -111,6 +112,7 @@ pub(crate) struct Gossip {
     /// The disk state that this node sent in its last health report.
     own_disk: DiskReport,
     pub(crate) machines: NodeReports,
+    pub(crate) majority_clock: MajorityClock,
 }
 
 impl Gossip {
@@ -336,6 +338,18 @@ impl Gossip {
             let lower = quorate_api::size::rounded(in_force);
             tracing::info!(bytes, in_force, "another member's limit of memory is lower: {lower}");
         }
+    }
+
+    /// Estimates the majority's wall clock while this node's clock is skewed. Returns true if the
+    /// estimate has changed.
+    pub(crate) fn follow_majority_clock(&mut self, replica: &Replica) -> bool {
+        let (now, mut clocks) = (replica.boottime(), Vec::new());
+        if self.clock_status == ClockStatus::Skewed {
+            clocks.extend(self.other_clocks(replica.node(), &replica.configuration().voters, now));
+            clocks.sort_unstable();
+        }
+        let median_ms = clocks.get(clocks.len() / 2);
+        self.majority_clock.measure(median_ms.and_then(|ms| ms.checked_signed_diff(millis(now.0))))
     }
 
     /// Compares this node's wall clock with the voters' clocks to decide whether this node may
