@@ -33,7 +33,6 @@ pub(crate) fn status(
         leader_changes: health.isolation.leader_changes,
         is_cut_off: health.isolation.is_cut_off(),
         is_isolated: health.isolation.is_isolated(),
-        majority_epoch_ms: health.gossip.majority_clock.epoch_ms(),
         is_always_primary: presentation.is_always_primary,
         has_direct_routing: presentation.has_direct_routing,
         ..replica.status()

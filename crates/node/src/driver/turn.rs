@@ -110,7 +110,7 @@ impl Driver {
         self.history.on_tick(&self.replica);
         self.tick_leader();
         if self.health.detector.check_members(&self.local, &self.replica, &mut self.events)
-            | self.health.gossip.follow_majority_clock(&self.replica)
+            | self.health.gossip.follow_majority_clock(&mut self.replica)
         {
             self.health.isolation.members_changed();
         }

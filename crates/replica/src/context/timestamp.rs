@@ -101,6 +101,8 @@ pub(crate) struct TimestampClock {
     continuous_since: Mono,
     /// For how long the readings have contradicted the anchor.
     contradicted: Duration,
+    /// See [`quorate_api::Status::majority_epoch_ms`].
+    pub(crate) majority_epoch_ms: Option<i64>,
 }
 
 impl TimestampClock {
@@ -212,6 +214,12 @@ impl TimestampClock {
         wall_ms.cast_signed().saturating_sub(self.offset.to_log(now_us / 1000).cast_signed())
     }
 
+    /// Returns the Unix microseconds for `TIME` in a script that only reads.
+    pub(crate) fn time_us(&self, clock: &dyn Clock) -> u64 {
+        let Some(epoch_ms) = self.majority_epoch_ms else { return clock.wall_us() };
+        millis(clock.boottime().0).saturating_add_signed(epoch_ms).saturating_mul(1000)
+    }
+
     /// Returns the estimate at `now`, or `None` if too little time has passed to advance it.
     fn at(&self, now: Mono, wall_ms: u64) -> Option<u64> {
         let (slowest, fastest) = followed(self.estimate_us, self.read_at, now);
@@ -225,7 +233,7 @@ impl TimestampClock {
 fn is_undone(highest_ms: u64, wall_ms: u64, converted_ms: u64) -> bool {
     const DOWNTIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
     const LARGE_STEP_MS: u64 = 20 * 60 * 1000;
-    (wall_ms + STEP_MS >= highest_ms && converted_ms > wall_ms + LARGE_STEP_MS)
+    (wall_ms + LARGE_STEP_MS >= highest_ms && converted_ms > wall_ms + LARGE_STEP_MS)
         || converted_ms > wall_ms.max(highest_ms + DOWNTIME_MS_MAX)
 }
 
@@ -474,12 +482,15 @@ mod tests {
     }
 
     #[test]
-    fn a_late_reboot_that_undoes_a_large_backward_step_expires_no_key_early() {
+    fn a_reboot_that_roughly_undoes_a_large_backward_step_expires_no_key_early() {
         let offset = ClockOffset::default().stepped(START_MS, START_MS - 8 * HOUR_MS);
-        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&manual_clock, 0, START_MS + HOUR_MS);
-        timestamps.lead_from(START_MS, offset, &manual_clock);
-        assert!(timestamps.now_ms(&manual_clock).abs_diff(START_MS + HOUR_MS) <= 1);
+        for wall_ms in [START_MS + HOUR_MS, START_MS - 15_000] {
+            let (manual_clock, mut timestamps) =
+                (ManualClock::default(), TimestampClock::default());
+            set(&manual_clock, 0, wall_ms);
+            timestamps.lead_from(START_MS, offset, &manual_clock);
+            assert!(timestamps.now_ms(&manual_clock).abs_diff(wall_ms.max(START_MS)) <= 1);
+        }
     }
 
     #[test]

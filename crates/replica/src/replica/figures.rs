@@ -28,6 +28,7 @@ impl Replica {
             ..Status::default()
         };
         status.trouble = self.trouble();
+        status.majority_epoch_ms = self.timestamp.majority_epoch_ms;
         if self.is_leading() {
             status.clock_ahead_ms = self.timestamp.wall_ahead_ms(&*self.env.clock);
         }

@@ -304,6 +304,12 @@ impl Replica {
         self.local.timestamp.found_near(wall_ms, now, clock_agreement, offset);
     }
 
+    /// Sets the clock that `TIME` shows; see [`quorate_api::Status::majority_epoch_ms`]. Returns
+    /// true if that clock has changed.
+    pub fn set_majority_epoch(&mut self, epoch_ms: Option<i64>) -> bool {
+        std::mem::replace(&mut self.local.timestamp.majority_epoch_ms, epoch_ms) != epoch_ms
+    }
+
     /// Requests another entry that confirms member removals. A member may have missed the last such
     /// entry because of a restart, a snapshot or a leader change.
     pub fn dispel_doubts(&mut self) {

@@ -112,7 +112,7 @@ pub(crate) struct Gossip {
     /// The disk state that this node sent in its last health report.
     own_disk: DiskReport,
     pub(crate) machines: NodeReports,
-    pub(crate) majority_clock: MajorityClock,
+    majority_clock: MajorityClock,
 }
 
 impl Gossip {
@@ -342,14 +342,16 @@ impl Gossip {
 
     /// Estimates the majority's wall clock while this node's clock is skewed. Returns true if the
     /// estimate has changed.
-    pub(crate) fn follow_majority_clock(&mut self, replica: &Replica) -> bool {
-        let (now, mut clocks) = (replica.boottime(), Vec::new());
-        if self.clock_status == ClockStatus::Skewed {
-            clocks.extend(self.other_clocks(replica.node(), &replica.configuration().voters, now));
-            clocks.sort_unstable();
-        }
-        let median_ms = clocks.get(clocks.len() / 2);
-        self.majority_clock.measure(median_ms.and_then(|ms| ms.checked_signed_diff(millis(now.0))))
+    pub(crate) fn follow_majority_clock(&mut self, replica: &mut Replica) -> bool {
+        let (now, voters) = (replica.boottime(), &replica.configuration().voters);
+        let clocks = || self.other_clocks(replica.node(), voters, now);
+        let has_majority = |one: &u64| {
+            clocks().filter(|it| it.abs_diff(*one) <= CLOCK_SKEW_MS_MAX).count() > voters.len() / 2
+        };
+        let is_skewed = self.clock_status == ClockStatus::Skewed;
+        let majority_ms = if is_skewed { clocks().filter(has_majority).max() } else { None };
+        let epoch_ms = majority_ms.and_then(|ms| ms.checked_signed_diff(millis(now.0)));
+        replica.set_majority_epoch(self.majority_clock.measure(epoch_ms, now))
     }
 
     /// Compares this node's wall clock with the voters' clocks to decide whether this node may

@@ -53,7 +53,7 @@ impl ScriptRuntime {
         conditions: AclPreconditions,
     ) -> ReadScriptRunner {
         let AclPreconditions { acl_version, scope } = conditions;
-        let (time_us, format) = (on.env.clock.wall_us(), on.format());
+        let (time_us, format) = (on.timestamp.time_us(&*on.env.clock), on.format());
         let user = on.keyspace().users().of_acl_version(acl_version).cloned();
         ReadScriptRunner {
             node: ScriptNodeInfo::of(on, &self.shared),

@@ -83,13 +83,15 @@ fn time_agrees_with_absolute_deadlines_on_a_follower_with_a_wrong_clock() {
         let follower = sim.leader().unwrap() % 3 + 1;
         for step_ms in [error_ms, error_ms, -2 * error_ms] {
             sim.world.jump_clock(sim.host(follower), step_ms);
-            sim.run_for(Duration::from_secs(3));
-            let Frame::Array(time) = sim.ask(follower, &["TIME"]).0 else { panic!("no time") };
-            let Frame::Bulk(seconds) = &time[0] else { panic!("{time:?}") };
-            let deadline = (seconds.parse::<u64>().unwrap() + TTL.as_secs()).to_string();
-            assert_eq!(sim.ask(follower, &["SET", "key", "v", "EXAT", &deadline]).0, ok());
-            let keys = [("key".to_owned(), sim.world.now())];
-            assert_eq!(check_ttls(&mut sim, &keys), Ok(()), "{shards} shards, {step_ms} ms");
+            sim.run_for(Duration::from_secs(4));
+            for time in [&["TIME"][..], &["EVAL_RO", "return redis.call('TIME')", "1", "key"]] {
+                let Frame::Array(parts) = sim.ask(follower, time).0 else { panic!("{time:?}") };
+                let Frame::Bulk(seconds) = &parts[0] else { panic!("{parts:?}") };
+                let deadline = (seconds.parse::<u64>().unwrap() + TTL.as_secs()).to_string();
+                assert_eq!(sim.ask(follower, &["SET", "key", "v", "EXAT", &deadline]).0, ok());
+                let keys = [("key".to_owned(), sim.world.now())];
+                assert_eq!(check_ttls(&mut sim, &keys), Ok(()), "{shards}, {step_ms}, {time:?}");
+            }
         }
     }
 }
