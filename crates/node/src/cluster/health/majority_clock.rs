@@ -1,7 +1,7 @@
 //! Tracks the majority's wall clock on a node whose own clock is wrong.
 //!
-//! The leader's clock decides when an absolute deadline passes. `TIME` must show that clock on every
-//! node, or a deadline that a client computes from `TIME` could delete its key.
+//! The leader's clock decides when an absolute deadline passes. `TIME` must show that clock on
+//! every node, or a deadline that a client computes from `TIME` could delete its key.
 
 use std::time::Duration;
 
