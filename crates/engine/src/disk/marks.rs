@@ -41,8 +41,8 @@ const CHANGES_KEPT: usize = 4096;
 /// that holds an expiry time. Then come the first words of all slots, their second words, and so
 /// on.
 ///
-/// A slot holds a key's tag, or the [number](owner_word) of a key's slot and that key's expiry
-/// time.
+/// A slot holds either a key's tag, or a [reference](owner_word) to a key's slot and that key's
+/// expiry time.
 type Bucket = [u16; WORDS];
 /// A key's hash tag. The first word is never 0, because 0 marks a free slot.
 type HashTag = [u16; TAG_WORDS];

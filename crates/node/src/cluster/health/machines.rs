@@ -11,7 +11,7 @@
 //! 8 and 9: sent in every cluster format, see `cluster_settings`
 //! 10 | applied index
 //! 11 | always-primary u8 | cluster-direct-routing u8: in the root group, from cluster format 6
-//! 12 | number of members that the sender cannot reach: only if it knows the members
+//! 12 | number of members that the sender cannot reach: only if the sender has data
 //! ```
 
 use std::cmp::Ordering;
