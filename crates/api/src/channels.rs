@@ -243,6 +243,17 @@ pub trait Channels {
     fn send(&self, message: Message) -> PubSubReply {
         PubSubReply::Now(Ok(number(self.publish(message))))
     }
+    /// Returns false if other members could miss this node's messages without noticing, because the
+    /// node has had no leader since its start, is isolated, or is no member. A message must then
+    /// wait until the cluster has confirmed a command.
+    fn is_heard(&self) -> bool {
+        true
+    }
+    /// Returns true for up to a second after the node's start, until it knows where each member's
+    /// messages continue. A new subscription should wait, because it might be disconnected.
+    fn is_starting(&self) -> bool {
+        false
+    }
     /// Publishes a Sentinel event to this node's subscribers only, because every node generates
     /// these events itself. The default implementation is for test doubles, which have no other
     /// nodes.

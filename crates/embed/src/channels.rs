@@ -3,13 +3,16 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::channels::PubSubReply;
 use quorate_api::limits::VALUE_BYTES_MAX;
-use quorate_api::{Channels, Delivery, Subscriber, Topic, TopicKind};
+use quorate_api::{Api, Channels, Delivery, Subscriber, Topic, TopicKind};
 use quorate_env::Env;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 
 use crate::error::Error;
 use crate::requests::StoreRequest;
@@ -136,6 +139,34 @@ impl Subscription {
     }
 }
 
+/// Publishes `message`. Unless the node [is heard](Channels::is_heard), the message first waits for
+/// a read barrier. Each waiting message holds a reference to `queue`, a fair lock that keeps the
+/// messages in order.
+pub(crate) fn publish(
+    api: Rc<dyn Api>,
+    queue: &Rc<Mutex<()>>,
+    message: quorate_api::Message,
+) -> PubSubReply {
+    let channels = api.channels();
+    if channels.is_heard() && Rc::strong_count(queue) == 1 {
+        return channels.send(message);
+    }
+    let queue = Rc::clone(queue);
+    PubSubReply::Later(Box::pin(async move {
+        let first = queue.lock().await;
+        if !channels.is_heard() {
+            api.catch_up().await?;
+        }
+        let reply = channels.send(message);
+        drop(first);
+        drop(queue);
+        match reply {
+            PubSubReply::Now(answer) => answer,
+            PubSubReply::Later(answer) => answer.await,
+        }
+    }))
+}
+
 /// Subscribes to all `topics`, or to none on failure. Subscribes in batches, and yields to other
 /// tasks while many subscriptions are changing on the node.
 pub(crate) async fn subscribe(
@@ -144,6 +175,10 @@ pub(crate) async fn subscribe(
     topics: &[Topic],
 ) -> Result<Box<dyn Subscriber>, quorate_api::Error> {
     const STEP_TOPICS: usize = 512;
+    const START_PAUSE: Duration = Duration::from_millis(20);
+    while channels.is_starting() {
+        env.clock.sleep(START_PAUSE).await;
+    }
     let mut subscriber = channels.enter();
     for topics in topics.chunks(STEP_TOPICS) {
         poll_fn(|cx| {

@@ -22,7 +22,7 @@ use quorate_env::tasks::Task;
 use quorate_env::{Env, Mono};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::channels::{Message, relay, subscribe};
+use crate::channels::{Message, publish, relay, subscribe};
 use crate::delivery::AckTracker;
 use crate::error::Error;
 use crate::versioned::local::InProcessClient;
@@ -116,15 +116,14 @@ pub(crate) async fn serve(
     leader_wait: Duration,
     mut requests: mpsc::Receiver<StoreRequest>,
 ) {
+    let waiting_messages = Rc::default();
     while let Some(request) = requests.recv().await {
         let (env, api) = (local.env.clone(), Rc::clone(&api));
         let tasks = Arc::clone(&env.tasks);
         tasks.spawn(match request {
             StoreRequest::Run(task) => task(local.clone()),
             StoreRequest::Publish(message, timeout, answer) => {
-                // Publish the message here rather than in the spawned task, so that one caller's
-                // messages stay in order.
-                match api.channels().send(message) {
+                match publish(api, &waiting_messages, message) {
                     PubSubReply::Now(result) => {
                         send_subscriber_count(answer, result);
                         continue;

@@ -30,6 +30,7 @@ use quorate_resp::ConfigParameter;
 use quorate_tls::MemberCipher;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::clients::{DRAIN_TIME_MAX, REMOVAL_DRAIN_TIME};
 use self::listeners::{
     BoundListener, beside, bind, bound_hosts, find_addrs, separate_http_port, way_out,
 };
@@ -378,19 +379,16 @@ impl Server {
     /// shutdown, the node transfers leadership and completes the requests in progress before this
     /// method returns.
     pub async fn run(&self, shutdown: impl Future<Output = ()>) -> End {
-        let of_shards = async {
-            let machine = self.member.with_shards().await;
-            // A node stops shortly after its removal from the cluster, so begin to close its client
-            // connections gracefully as soon as it is removed. Otherwise, commands in progress
-            // would have unknown outcomes, and their popped elements would be lost.
-            let removal = async {
-                machine.removed().await;
-                self.dismiss_clients();
-                std::future::pending().await
-            };
-            first(machine.ended(), removal).await
+        let of_shards = async { self.member.with_shards().await.ended().await };
+        // A node stops shortly after its removal from the cluster, so begin to close its client
+        // connections gracefully as soon as it is removed. Otherwise, commands in progress would
+        // have unknown outcomes, and their popped elements and messages would be lost.
+        let removal = async {
+            self.node.removed().await;
+            self.stop_serving(REMOVAL_DRAIN_TIME).await;
+            std::future::pending().await
         };
-        let mut living = pin!(first(self.live(), of_shards));
+        let mut living = pin!(first(self.live(), first(of_shards, removal)));
         let mut ending = pin!(async {
             shutdown.await;
             tracing::info!("shutting down");
@@ -399,9 +397,7 @@ impl Server {
                 Some(machine) => machine.drain().await,
                 None => self.node.drain().await,
             }
-            self.dismiss_clients();
-            self.wait_for_connections().await;
-            self.node.flush_messages().await;
+            self.stop_serving(DRAIN_TIME_MAX).await;
             if let Some(machine) = machine {
                 machine.close().await;
             }

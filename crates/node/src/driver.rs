@@ -78,7 +78,7 @@ impl Driver {
         let stopped = Error::Stopped { reason: reason.clone().into() };
         let unknown = Error::unknown(format!("this node stopped: {reason}"));
         if self.replica.has_unpublished() {
-            self.channels.drop_script_message(self.local.now());
+            self.channels.drop_script_message();
         }
         self.replica.end(reason, &stopped, &unknown);
         self.membership.fail_all(&unknown);

@@ -228,8 +228,15 @@ impl Node {
         }
     }
 
-    /// Waits until the other members know that they have all published messages. Otherwise those
-    /// members would disconnect their subscribers.
+    /// Waits, possibly forever, until this member learns that its group has removed it.
+    pub async fn removed(&self) {
+        let mut identity_changed = self.driver.borrow().local.identity_changed.subscribe();
+        while !self.was_removed() && identity_changed.changed().await.is_ok() {}
+    }
+
+    /// Stops publishing messages, and waits until the other members know that they have all
+    /// messages. Otherwise those members would disconnect their subscribers. Call this after the
+    /// clients have left.
     pub async fn flush_messages(&self) {
         let clock = self.with(|driver| driver.local.env.clock.clone());
         let (deadline, mut pause) = (clock.now() + FLUSH_TIMEOUT, DRAIN_POLL_INTERVAL);

@@ -27,8 +27,8 @@ const DIRECTIONS: [&str; 9] = [
     "SLOTS",
 ];
 
-/// The effect of a network partition on this node, in order of severity.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// The effect of a network partition on this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PartitionState {
     /// The node has a leader, or its group has no other node to fail over to.
     #[default]
@@ -77,13 +77,13 @@ impl PerThreadServer {
         }
     }
 
-    /// If the node's partition is at least as severe as `partition`, closes the connection so that
-    /// the client fails over, unless the client accepts stale reads.
+    /// If the node is partitioned, closes the connection so that the client fails over, unless the
+    /// client accepts stale reads. Called when a command has failed.
     ///
     /// Pending replies are sent first, so that a client with no other address still learns the
-    /// cause. Called when a command has failed, and when the client has published a message.
-    pub(crate) fn disconnect_at(&self, partition: PartitionState, profile: &ClientInfo) {
-        if self.partition.get() >= partition && !has_chosen_stale_reads(profile) {
+    /// cause.
+    pub(crate) fn disconnect_if_cut_off(&self, profile: &ClientInfo) {
+        if self.partition.get() != PartitionState::None && !has_chosen_stale_reads(profile) {
             profile.dismiss();
         }
     }
@@ -94,21 +94,16 @@ fn has_chosen_stale_reads(profile: &ClientInfo) -> bool {
     matches!(profile.consistency.get(), Some(Consistency::Stale { .. }))
 }
 
-/// Closes a blocked, subscribed or publishing connection that `partition` affects. Such a client
+/// Closes a blocked or subscribed connection that `partition` affects. Such a client
 /// would never receive an error that reveals the partition.
 fn disconnect_if_unaware(profile: &ClientInfo, partition: PartitionState) {
     if has_chosen_stale_reads(profile) {
         return;
     }
-    let publishes = |spec: &Spec| matches!(spec.id, Id::Publish | Id::Spublish);
-    let has_published = profile.queued.get().is_none()
-        && profile.command.get().is_some_and(publishes)
-        && !profile.published_for_worker.get();
-    let uses_pubsub = has_published || !profile.subscriptions.get().is_zero();
     if profile.in_wait.get() {
         profile.unblocked.set(profile.unblocked.get().or(Some(UnblockMode::Close)));
         profile.wake();
-    } else if uses_pubsub && partition == PartitionState::Isolated {
+    } else if !profile.subscriptions.get().is_zero() && partition == PartitionState::Isolated {
         profile.dismiss();
     }
 }

@@ -65,8 +65,6 @@ pub(crate) struct ClientInfo {
     pub(crate) is_monitor: ThreadSafeCell<bool>,
     /// The connection is internal, and executes the commands of one HTTP request.
     pub(crate) is_http: ThreadSafeCell<bool>,
-    /// The connection's last PUBLISH came from a job queue worker in the middle of a job.
-    pub(crate) published_for_worker: ThreadSafeCell<bool>,
     /// The connection is blocked in a command.
     pub(crate) blocked: ThreadSafeCell<bool>,
     /// The connection is blocked in a command that CLIENT UNBLOCK can end.

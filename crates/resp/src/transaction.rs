@@ -6,7 +6,7 @@ use quorate_api::limits::{
 };
 use quorate_api::scope::is_cross_slot;
 use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Spec};
-use quorate_api::{Transaction, Watch, command, command::Flags};
+use quorate_api::{Transaction, Watch, command::Flags};
 
 use crate::calls::CommandStatsIndex;
 use crate::error;
@@ -34,6 +34,8 @@ pub(crate) struct QueuedTransaction {
     /// After rewriting into node commands (which decompresses RESTORE payloads), the queued
     /// commands exceed the size limit of a transaction.
     is_too_large: bool,
+    /// PUBLISH and SPUBLISH are submitted as scripts.
+    logs_messages: bool,
     /// A command could not be queued, so EXEC will fail with EXECABORT.
     pub(crate) aborted: bool,
 }
@@ -65,6 +67,15 @@ impl QueuedTransaction {
         let could =
             |id| matches!(id, CommandId::Publish | CommandId::Spublish | CommandId::Function);
         self.queued.iter().any(|queued| could(queued.spec.id))
+    }
+
+    /// Decides whether the transaction's messages go through the log. They do if the transaction
+    /// contains scripts, so that all its messages stay in order, and unless the node `is_heard`
+    /// (see [`quorate_api::Channels::is_heard`]).
+    pub(crate) fn choose_message_path(&mut self, is_heard: impl FnOnce() -> bool) {
+        let is_script = |id| matches!(id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall);
+        self.logs_messages =
+            self.has(is_valid_message) && (self.has(|spec, _| is_script(spec.id)) || !is_heard());
     }
 
     /// Returns the memory that the queued commands use.
@@ -147,16 +158,14 @@ impl QueuedTransaction {
     ) -> (Transaction, ExecReplyMerger) {
         let mut calls = Vec::with_capacity(self.queued.len());
         let mut parts = Vec::with_capacity(self.queued.len());
-        let has_scripts = self.has(|spec, _| {
-            matches!(spec.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
-        });
         for QueuedCommand { spec, mut of, args, translation } in self.queued {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
             let by = if let Some(denied) = denial(spec, args.as_args()) {
                 ExecReplySource::Nobody(denied)
-            } else if has_scripts && let Some(script) = publishing_script(spec, args.as_args()) {
-                calls.push(call(command::spec(CommandId::Eval), script));
+            } else if self.logs_messages && is_valid_message(spec, args.as_args()) {
+                let script = translated::publishing_script(args.as_args());
+                calls.push(call(script.spec, script.args));
                 // The node counts the commands that scripts call, so do not count this PUBLISH
                 // twice.
                 of = CommandStatsIndex::NONE;
@@ -184,13 +193,9 @@ impl QueuedTransaction {
     }
 }
 
-/// Rewrites PUBLISH or SPUBLISH as an EVAL. The leader publishes the messages of scripts, so only
-/// the leader can order all messages of a transaction that contains scripts.
-fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
-    const EVAL: [&[u8]; 3] = [b"EVAL", b"return redis.call(ARGV[1], ARGV[2], ARGV[3])", b"0"];
-    let is_message = matches!(spec.id, CommandId::Publish | CommandId::Spublish);
-    (is_message && args.at(1).len() <= CHANNEL_BYTES_MAX)
-        .then(|| OwnedArgs::new(EVAL.into_iter().chain(args.iter_from(0))))
+fn is_valid_message(spec: &Spec, args: Args<'_>) -> bool {
+    matches!(spec.id, CommandId::Publish | CommandId::Spublish)
+        && args.at(1).len() <= CHANNEL_BYTES_MAX
 }
 
 /// One element of the reply to EXEC: the command's index in the statistics, and the source of its

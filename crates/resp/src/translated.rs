@@ -12,7 +12,7 @@ mod script;
 use quorate_api::acl::ReadableKeys;
 use quorate_api::functions::{NOT_FOUND, RunningFunction};
 use quorate_api::reply::ReplyClass;
-use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
+use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec, command};
 
 use crate::words::is;
 
@@ -50,6 +50,13 @@ pub(crate) enum ReplyConversion {
     DryRun(Reply),
     /// Removes the keys that the user may not read from the reply of this command.
     KeyNames(CommandId, ReadableKeys),
+}
+
+/// Rewrites PUBLISH or SPUBLISH as a script, so that the message goes through the log.
+pub(crate) fn publishing_script(args: Args<'_>) -> RewrittenCommand {
+    const EVAL: [&[u8]; 3] = [b"EVAL", b"return redis.call(ARGV[1], ARGV[2], ARGV[3])", b"0"];
+    let args = OwnedArgs::new(EVAL.into_iter().chain(args.iter_from(0)));
+    RewrittenCommand { spec: command::spec(CommandId::Eval), args, finish: ReplyConversion::Plain }
 }
 
 /// How many more cells of the dynamic programming table the LCS commands of one request may

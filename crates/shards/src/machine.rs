@@ -274,8 +274,7 @@ impl ShardHost {
     }
 
     /// Returns a channel that is notified when the layout changes, when a local member starts,
-    /// begins to serve or is deleted, when a shard changes or loses its leader, and when this node
-    /// is removed from the cluster.
+    /// begins to serve or is deleted, and when a shard changes or loses its leader.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.changes.subscribe()
     }
@@ -315,13 +314,6 @@ impl ShardHost {
         let mut failure = self.0.failure.subscribe();
         let why = failure.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
         why.unwrap_or_default()
-    }
-
-    /// Waits until the root group has removed this node from the cluster.
-    pub async fn removed(&self) {
-        let mut changes = self.changes();
-        // `changed` cannot fail, because `self` owns the channel's sender.
-        while !self.root().was_removed() && changes.changed().await.is_ok() {}
     }
 
     /// Prepares for a graceful shutdown by running [`Node::drain`] on all local members

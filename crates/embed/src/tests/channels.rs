@@ -1,6 +1,6 @@
 //! Tests pub/sub delivery between nodes, and the ways in which a subscription can end.
 
-use super::{alone, run, stable_leader};
+use super::{LONG, alone, run, stable_leader};
 use crate::testkit::Cluster;
 use crate::{Error, ErrorKind, Message};
 
@@ -97,5 +97,19 @@ fn the_messages_of_a_cancelled_subscription_do_not_end_other_subscriptions() {
             assert_eq!(reader.next().await.unwrap().payload.len(), payload.len());
         }
         assert_eq!((receivers[0], receivers[99]), (2, 1));
+    });
+}
+
+#[test]
+fn a_node_without_a_majority_refuses_to_publish() {
+    run(async {
+        let mut cluster = Cluster::start(3).await.unwrap();
+        let names: Vec<_> = cluster.names().map(str::to_owned).collect();
+        let store = cluster.store(&names[0]).timeout(LONG);
+        for name in &names[1..] {
+            cluster.kill(name);
+        }
+        store.wait_until(|status| status.is_isolated).await.unwrap();
+        assert_eq!(store.publish("a", "x").await.unwrap_err().kind(), ErrorKind::NotApplied);
     });
 }

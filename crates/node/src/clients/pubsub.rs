@@ -93,17 +93,17 @@ impl Hub {
         }
         let response = self.send(message, &forwarder(replica));
         if matches!(response, PubSubReply::Now(Err(_))) {
-            self.drop_script_message(replica.now());
+            self.drop_script_message();
         }
     }
 
     /// Disconnects the subscribers of all nodes, because a script's message cannot be delivered.
-    pub(crate) fn drop_script_message(&self, now: Mono) {
+    pub(crate) fn drop_script_message(&self) {
         let state = &mut *self.0.borrow_mut();
         if let Some(root) = &state.root {
             return root.report_loss();
         }
-        state.feed.skip(now);
+        state.feed.skip();
         state.disconnect(MessageKind::Published, None, "a script's message was lost");
     }
 
@@ -149,6 +149,11 @@ impl Hub {
         self.0.borrow_mut().feed.has_old_members = has_old_members;
     }
 
+    /// Records whether the other members either receive this node's messages or notice their loss.
+    pub(crate) fn set_is_heard(&self, is_heard: bool) {
+        self.0.borrow_mut().is_heard = is_heard;
+    }
+
     /// Asks the newly connected member `node` which messages this node has missed.
     pub(crate) fn poll(&self, replica: &Replica, node: NodeId) {
         let state = &mut *self.0.borrow_mut();
@@ -160,8 +165,8 @@ impl Hub {
         }
     }
 
-    /// Announces to the other members that this process is about to end. Returns true once those
-    /// members have all messages. Repeat the call until then.
+    /// Announces to the other members that this process publishes no more messages. Returns true
+    /// once those members have all messages. Repeat the call until then.
     pub(crate) fn close(&self, replica: &Replica) -> bool {
         let state = &mut *self.0.borrow_mut();
         let is_idle = state.published.is_empty()
@@ -202,9 +207,6 @@ impl Hub {
         self.restart_full_syncs(|node| replica.queued_bytes(node) <= QUEUED_BYTES_MAX);
         if local.is_shard() {
             return;
-        }
-        if local.identity.removed {
-            self.close(replica);
         }
         let state = &mut *self.0.borrow_mut();
         state.now = replica.boottime();

@@ -232,8 +232,7 @@ impl Membership {
     ) {
         let now = replica.now();
         for member in before {
-            let known = self.addresses.departing.iter().any(|((node, ..), _)| *node == member.0);
-            if !known && replica.members().has_left(member.0) {
+            if !self.addresses.is_departing(member.0) && replica.members().has_left(member.0) {
                 self.addresses.departing.push((member, now));
             }
         }

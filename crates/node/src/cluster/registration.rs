@@ -267,6 +267,7 @@ impl IdentityWriter {
         self.removed_at.get_or_insert(local.env.clock.now());
         if !local.identity.removed {
             local.identity.removed = true;
+            local.identity_changed.send_replace(());
             self.save(local, local.identity.clone());
         }
     }

@@ -94,12 +94,14 @@ impl PeerAdmissionPolicy for PeerAdmission {
     }
 
     fn listens_to(&self, info: &NodeInfo) -> bool {
-        // Disconnect a removed member, which may have missed its removal notice. The member then
-        // reconnects and learns of the removal in the handshake. The same applies to a process that
-        // was suspended while another process replaced it.
+        // Disconnect a removed member once it has had the time to end its pub/sub messages. If the
+        // member has missed its removal notice, it reconnects and learns of the removal in the
+        // handshake. The same applies to a process that was suspended while another process
+        // replaced it.
         self.0.upgrade().is_some_and(|driver| {
             let driver = driver.borrow();
-            !driver.membership.is_gone(&driver.replica, info.node)
+            (!driver.membership.is_gone(&driver.replica, info.node)
+                || driver.membership.addresses.is_departing(info.node))
                 && !is_unknown_learner(&driver.replica, info)
                 && !driver.membership.processes.has_other_process(info)
                 && driver.local.identity.taken_over_by.is_none()

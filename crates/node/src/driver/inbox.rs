@@ -142,6 +142,16 @@ impl Driver {
         is_lacking
     }
 
+    /// Tells the pub/sub hub whether the node may acknowledge a message without asking the cluster.
+    pub(super) fn update_is_heard(&self) {
+        let isolation = &self.health.isolation;
+        let is_in_contact = isolation.last_leader().is_some() && !isolation.is_isolated();
+        // A joining node knows all receivers only once it has applied its own addition.
+        let is_member = self.replica.members().get(self.replica.node()).is_some()
+            && !self.local.identity.removed;
+        self.channels.set_is_heard(is_in_contact && is_member);
+    }
+
     /// Handles a new connection to `node`, and resends information that the peer may have missed,
     /// such as the notice of its removal.
     fn link_up(&mut self, node: NodeId, link: LinkKind) {

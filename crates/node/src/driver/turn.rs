@@ -123,6 +123,7 @@ impl Driver {
             &self.health.gossip_interval,
             has_old_members,
         );
+        self.update_is_heard();
         self.channels.on_tick(&self.local, &self.replica);
         if self.local.is_shard() {
             let is_behind =
@@ -238,6 +239,7 @@ impl Driver {
             NodeEffect::RoleChanged => {
                 self.events.tell_of_leader(&self.local, &self.replica);
                 self.health.isolation.observe(&self.replica);
+                self.update_is_heard();
             }
             // During a split, the parent shard's member on this node publishes these events, so the
             // learner for the new shard must not duplicate them.
@@ -249,7 +251,7 @@ impl Driver {
             }
             NodeEffect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),
             NodeEffect::Publish(message) => self.channels.broadcast(&self.replica, message),
-            NodeEffect::MessagesLost => self.channels.drop_script_message(self.local.now()),
+            NodeEffect::MessagesLost => self.channels.drop_script_message(),
             NodeEffect::Note(verdict) => self.registration.save_verdict(&self.local, verdict),
             NodeEffect::Stop(why) => self.stop(why),
         }

@@ -15,11 +15,11 @@ use crate::calls::CommandStatsIndex;
 use crate::commands::help;
 use crate::encode::{self, Protocol};
 use crate::error;
-use crate::failover::PartitionState;
 use crate::replies::CommandKind;
 use crate::session::{DispatchResult, Session, TURN_COPIES_MAX};
 use crate::subscribing::SubscriptionAction;
 use crate::transaction::ExecReplyMerger;
+use crate::translated::publishing_script;
 use crate::words::{is, shown};
 
 /// The pending replies to a transaction's pub/sub commands, with their positions in EXEC's reply.
@@ -125,16 +125,29 @@ impl Session {
 
     /// PUBLISH and SPUBLISH. The message is sent after the connection's earlier commands are
     /// answered.
-    pub(crate) fn publish(&mut self, spec: &'static Spec, of: CommandStatsIndex, args: Args<'_>) {
-        let message = match message(spec, args) {
-            Ok(message) => message,
-            Err(reply) => return self.reply(reply),
-        };
-        if self.replies.all_answered() {
-            let told = self.say(message);
-            return self.tell(of, told);
+    pub(crate) fn publish(
+        &mut self,
+        spec: &'static Spec,
+        of: CommandStatsIndex,
+        args: Args<'_>,
+    ) -> DispatchResult {
+        match message(spec, args) {
+            Err(reply) => self.reply(reply),
+            // On a node whose messages would be lost, publish through the log, so that the command
+            // waits for the cluster and fails like a write.
+            Ok(_) if !self.server.channels().is_heard() => {
+                if !self.replies.all_answered() {
+                    return DispatchResult::Later;
+                }
+                self.submit_translation(spec, of, args, publishing_script(args));
+            }
+            Ok(message) if self.replies.all_answered() => {
+                let told = self.say(message);
+                self.tell(of, told);
+            }
+            Ok(message) => self.replies.hold_message(of, message, self.muted),
         }
-        self.replies.hold_message(of, message, self.muted);
+        DispatchResult::Done
     }
 
     fn say(&mut self, message: Message) -> PubSubReply {
@@ -144,13 +157,6 @@ impl Session {
         }
         let size_in_copies = message.payload.len() / BYTES_PER_COPY;
         let told = self.server.channels().send(message);
-        // Keep the connection of a job queue worker that is processing a job open during a
-        // partition, because the worker's commands wait for the outage to end.
-        let is_for_worker = self.node.is_for_worker();
-        self.profile.published_for_worker.set(is_for_worker);
-        if !is_for_worker {
-            self.server.disconnect_at(PartitionState::Isolated, &self.profile);
-        }
         let copies = match &told {
             PubSubReply::Now(Ok(Reply::Int(receivers))) => {
                 usize::try_from(*receivers).unwrap_or_default()

@@ -91,6 +91,7 @@ impl Session {
             return self
                 .reply(error::exec_abort_because("ERR transaction exceeds maximum allowed size"));
         }
+        multi.choose_message_path(|| self.server.channels().is_heard());
         let asks_nobody = watches.is_empty();
         let denial = |spec, args: Args<'_>| {
             let denied = self.access.denial(spec, args)?;

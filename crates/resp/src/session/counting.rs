@@ -6,7 +6,6 @@ use quorate_api::{Answer, CommandId as Id, Error, ErrorCode, Reply, ReplyError, 
 use super::Session;
 use crate::calls::CommandStatsIndex;
 use crate::error;
-use crate::failover::PartitionState;
 use crate::transaction::ExecReplyMerger;
 
 impl Session {
@@ -57,7 +56,7 @@ impl Session {
             }
             Err(failure) => {
                 counters.count_error(error::failure(failure).0);
-                self.server.disconnect_at(PartitionState::CutOff, &self.profile);
+                self.server.disconnect_if_cut_off(&self.profile);
                 self.note_unknown_flush(of, failure);
                 matches!(failure, Error::Unknown { .. })
             }

@@ -190,7 +190,7 @@ impl Session {
                 self.exec();
                 self.await_tracked(read);
             }
-            Id::Publish | Id::Spublish => self.publish(spec, of, args),
+            Id::Publish | Id::Spublish => return self.publish(spec, of, args),
             Id::Pubsub => self.pubsub(of, args),
             Id::Subscribe | Id::Psubscribe | Id::Ssubscribe => return self.subscribe(spec, args),
             Id::Unsubscribe | Id::Punsubscribe | Id::Sunsubscribe => {
@@ -320,7 +320,7 @@ impl Session {
     }
 
     /// Submits `translation`, the node command into which the client's command was rewritten.
-    pub(super) fn submit_translation(
+    pub(crate) fn submit_translation(
         &mut self,
         spec: &'static Spec,
         of: CommandStatsIndex,

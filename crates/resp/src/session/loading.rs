@@ -19,9 +19,10 @@ impl Session {
     /// Blocks the connection and returns true if the command must wait until the node has loaded.
     /// `flags` are those of the subcommand, if there is one.
     pub(super) fn waits_for_loading(&mut self, spec: &Spec, flags: Flags, args: Args<'_>) -> bool {
-        let must_wait = self.server.is_loading()
-            && !self.server.is_draining()
-            && self.needs_node(spec, flags, args);
+        let subscribes = matches!(spec.id, Id::Subscribe | Id::Psubscribe | Id::Ssubscribe);
+        let must_wait = !self.server.is_draining()
+            && ((self.server.is_loading() && self.needs_node(spec, flags, args))
+                || (subscribes && self.server.channels().is_starting()));
         if must_wait {
             self.blocked = StallReason::Retry(self.server.env.clock.sleep(POLL_INTERVAL));
         }

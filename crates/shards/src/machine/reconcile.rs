@@ -146,7 +146,7 @@ impl Reconciler {
         };
         let has_changed = topology != self.topology;
         self.topology = topology;
-        if has_changed || machine.root().was_removed() {
+        if has_changed {
             machine.0.changes.send_replace(());
         }
     }

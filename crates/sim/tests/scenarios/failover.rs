@@ -39,6 +39,17 @@ impl Client {
         client
     }
 
+    /// Like `of`, but returns as soon as the first reply has arrived.
+    pub(crate) fn subscribed(
+        sim: &mut Sim,
+        number: u64,
+        commands: &'static [&'static [&'static str]],
+    ) -> Self {
+        let client = Self::at_once(sim, number, commands);
+        sim.until("the subscription is confirmed", |_| !client.heard.borrow().is_empty());
+        client
+    }
+
     /// Like `of`, but returns without advancing the simulation.
     fn at_once(sim: &mut Sim, number: u64, commands: &'static [&'static [&'static str]]) -> Self {
         let (client, addr) = (Self::default(), addr(sim, number));
@@ -81,7 +92,6 @@ fn an_isolated_leader_disconnects_blocked_clients_subscribers_and_failed_writers
     let mut sim = Sim::new(1, 3);
     let leader = sim.leader().unwrap();
     let leaving = [
-        Client::of(&mut sim, leader, &[&["PUBLISH", "news", "none"]]),
         Client::of(&mut sim, leader, &[&["SUBSCRIBE", "news"]]),
         Client::of(&mut sim, leader, &[&["PING"], &["BLPOP", "q", "0"]]),
         Client::of(&mut sim, leader, &[&["PING"], &["XREAD", "BLOCK", "0", "STREAMS", "x", "$"]]),
@@ -89,6 +99,7 @@ fn an_isolated_leader_disconnects_blocked_clients_subscribers_and_failed_writers
     ];
     let staying = [
         Client::of(&mut sim, leader, &[&["SET", "k", "v"]]),
+        Client::of(&mut sim, leader, &[&["PUBLISH", "other", "none"]]),
         Client::of(&mut sim, leader, &[&["READONLY"], &["SUBSCRIBE", "news"]]),
         Client::of(&mut sim, leader % 3 + 1, &[&["SUBSCRIBE", "news"]]),
     ];
@@ -100,6 +111,7 @@ fn an_isolated_leader_disconnects_blocked_clients_subscribers_and_failed_writers
     }
     assert!(staying.iter().all(|client| !client.is_closed.get()));
     let late = Client::of(&mut sim, leader, &[&["MULTI"], &["PUBLISH", "news", "lost"], &["EXEC"]]);
+    sim.run_for(LET_GO);
     assert_eq!((late.heard.borrow().len(), late.is_closed.get()), (3, true));
 
     sim.world.wire().heal_all();

@@ -149,6 +149,8 @@ fn a_moved_shards_old_replica_is_deleted_whichever_disk_operation_fails() {
         assert_eq!(order(&mut sim, "BALANCE"), Frame::Array(Vec::new()));
         join(&mut sim, 4);
         sim.until("it has reported", |sim| sim.node(1).table().loads.len() == 4);
+        let has_zones = |sim: &Sim| sim.status(1).members.iter().all(|it| !it.zone.is_empty());
+        sim.until("its zone is recorded", has_zones);
         sim
     };
     // n4 is in the same zone as n1, so it takes over one of n1's shards.

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_sim::cluster::OPERATOR_PORT;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{KillMode, Pause};
 
 use crate::failover::Client;
-use crate::sim::{Sim, ok};
+use crate::healing::join;
+use crate::sim::{Sim, is_not_applied, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
 const NEWS: &[&[&str]] = &[&["SUBSCRIBE", "news"]];
@@ -129,6 +131,77 @@ fn a_graceful_restart_of_the_publishing_node_disconnects_no_other_subscriber() {
 }
 
 #[test]
+fn a_removed_node_delivers_every_message_that_it_acknowledges_and_disconnects_nobody() {
+    for (seed, removes_leader) in [(1, false), (2, true), (3, false), (4, true)] {
+        let (mut sim, [leader, follower, receiver]) = cluster(seed);
+        let removed = if removes_leader { leader } else { follower };
+        let (subscriber, mut sent) = (Client::of(&mut sim, receiver, NEWS), Vec::new());
+        publish(&mut sim, removed, 1, &mut sent);
+        // These clients' commands cannot finish on the removed node.
+        Client::of(&mut sim, removed, &[&["BLPOP", "queue", "0"]]);
+        sim.write_on(removed, "key");
+        sim.say_at(&format!("n{leader}:{OPERATOR_PORT}"), &["LEAVE", &format!("n{removed}")]);
+        let addr = sim.cluster.addresses()[usize::try_from(removed - 1).unwrap()].clone();
+        for _ in 0..200 {
+            let text = format!("m{}", sent.len());
+            let replies = sim.begin_anywhere(&addr, &[&["PUBLISH", "news", &text]]);
+            sim.run_for(SECOND / 50);
+            sent.extend(matches!(replies.so_far()[..], [Frame::Int(_)]).then_some(text));
+        }
+        sim.run_for(20 * SECOND);
+        assert_eq!(sim.status(receiver).members.len(), 2);
+        assert_has_all(&mut sim, &subscriber, &sent);
+    }
+}
+
+#[test]
+fn a_node_that_joins_with_a_waiting_publisher_disconnects_nobody() {
+    for seed in 1..=4 {
+        let mut sim = Sim::with_spares(seed, 3, 1);
+        let subscribers = [1, 2, 3].map(|number| Client::of(&mut sim, number, NEWS));
+        join(&mut sim, 4);
+        let (addr, mut replies) = (sim.cluster.addresses()[3].clone(), Vec::new());
+        for number in 0..300 {
+            replies.push(sim.begin_anywhere(&addr, &[&["PUBLISH", "news", &number.to_string()]]));
+            sim.run_for(SECOND / 200);
+        }
+        sim.run_for(20 * SECOND);
+        let count = replies.iter().filter(|it| matches!(it.so_far()[..], [Frame::Int(_)])).count();
+        assert!(count > 100, "{count}");
+        for subscriber in subscribers {
+            assert_eq!((subscriber.messages().len(), subscriber.is_closed.get()), (count, false));
+        }
+    }
+}
+
+#[test]
+fn a_node_without_contact_to_its_cluster_acknowledges_no_message() {
+    for restarts in [false, true] {
+        let (mut sim, [leader, alone, receiver]) = cluster(1);
+        [leader, receiver].into_iter().for_each(|other| sim.cut_both_ways(alone, other));
+        if restarts {
+            sim.stop(alone, KillMode::Process);
+            sim.start(alone);
+        }
+        sim.run_for(if restarts { SECOND / 5 } else { 3 * SECOND });
+        let plain = sim.ask(alone, &["PUBLISH", "news", "lost"]).0;
+        let queued = sim.ask_all(alone, &[&["MULTI"], &["PUBLISH", "news", "lost"], &["EXEC"]]);
+        assert!(is_not_applied(&plain) && is_not_applied(&queued[2].0), "{plain:?} {queued:?}");
+        sim.run_for(20 * SECOND);
+        let (subscriber, mut sent) = (Client::of(&mut sim, receiver, NEWS), Vec::new());
+        sim.world.wire().heal_all();
+        sim.until("the node has a leader", |sim| !sim.status(alone).is_cut_off);
+        publish(&mut sim, alone, 1, &mut sent);
+        // The crash may have lost messages, which the receiver learns only now.
+        if restarts {
+            sim.until("the subscriber is disconnected", |_| subscriber.is_closed.get());
+        } else {
+            assert_has_all(&mut sim, &subscriber, &sent);
+        }
+    }
+}
+
+#[test]
 fn a_subscriber_is_disconnected_if_a_node_dies_with_an_unsent_message() {
     for restarts in [false, true] {
         let (mut sim, [leader, sender, receiver]) = cluster(1);
@@ -159,13 +232,27 @@ fn a_subscriber_whose_paused_node_missed_messages_is_disconnected_and_sees_no_ga
 }
 
 #[test]
+fn a_node_that_is_paused_before_its_first_contact_with_a_publisher_hides_no_gap() {
+    let (mut sim, [leader, restarted, sender]) = cluster(1);
+    sim.stop(restarted, KillMode::Process);
+    [leader, sender].into_iter().for_each(|other| sim.cut_both_ways(restarted, other));
+    sim.start(restarted);
+    let (subscriber, mut sent) = (Client::subscribed(&mut sim, restarted, NEWS), Vec::new());
+    sim.world.pause(sim.host(restarted), 5 * SECOND, Pause::Machine);
+    publish(&mut sim, sender, 2, &mut sent);
+    sim.world.wire().heal_all();
+    sim.run_for(8 * SECOND);
+    assert!(subscriber.is_closed.get() || subscriber.messages() == sent);
+}
+
+#[test]
 fn a_restarted_node_replays_no_message_from_before_its_start() {
     let (mut sim, [leader, restarted, _]) = cluster(1);
     sim.stop(restarted, KillMode::Process);
     publish(&mut sim, leader, 3, &mut Vec::new());
     sim.start(restarted);
-    sim.run_for(Duration::from_millis(200));
-    let (subscriber, mut sent) = (Client::of(&mut sim, restarted, NEWS), Vec::new());
+    sim.run_for(Duration::from_millis(20));
+    let (subscriber, mut sent) = (Client::subscribed(&mut sim, restarted, NEWS), Vec::new());
     publish(&mut sim, leader, 3, &mut sent);
     assert_has_all(&mut sim, &subscriber, &sent);
 }

@@ -8,7 +8,7 @@ use quorate_api::channels::{PubSubQuery, PubSubReply, SentinelEvent};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_replica::Replica;
 
-use crate::clients::pubsub::Hub;
+use crate::clients::pubsub::{Hub, is_member};
 
 pub(crate) struct NodePubSub<D> {
     pub(crate) driver: Rc<RefCell<D>>,
@@ -26,14 +26,19 @@ impl<D: AsRef<Replica>> Channels for NodePubSub<D> {
     }
 
     fn send(&self, message: Message) -> PubSubReply {
+        self.hub.send_after_shards(self.driver.borrow().as_ref(), message)
+    }
+
+    fn is_heard(&self) -> bool {
+        self.hub.0.borrow().is_heard
+    }
+
+    fn is_starting(&self) -> bool {
+        let state = self.hub.0.borrow();
         let driver = self.driver.borrow();
-        let replica: &Replica = driver.as_ref();
-        // Reject the message only if this node is in no cluster. On any other node, even a removed
-        // one, the message may belong to a transaction that has already taken effect.
-        if replica.members().is_empty() {
-            return PubSubReply::Now(Err(replica.no_leader()));
-        }
-        self.hub.send_after_shards(replica, message)
+        is_member(driver.as_ref())
+            && !state.feed.has_old_members
+            && state.sources.is_starting(driver.as_ref())
     }
 
     fn announce(&self, event: SentinelEvent, text: Bytes) {

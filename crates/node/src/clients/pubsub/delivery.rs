@@ -330,6 +330,9 @@ impl Hub {
     /// cluster.
     pub(super) fn send(&self, message: Message, forward: ForwardFn<'_>) -> PubSubReply {
         let mut state = self.0.borrow_mut();
+        if state.feed.is_closed {
+            return PubSubReply::Now(Err(Error::not_applied("this node is shutting down")));
+        }
         let mut publication =
             Publication { message, origin: Origin::Local, stage: Stage::New, publisher: None };
         if state.published.publications.is_empty() {

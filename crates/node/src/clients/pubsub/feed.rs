@@ -36,6 +36,8 @@ const BURST_MAX: u64 = 1024;
 struct PeerProgress {
     /// The member needs no message before this one.
     acked: u64,
+    /// The member has acknowledged all messages before this one, possibly before its last start.
+    confirmed: u64,
     /// The next message to send.
     sent: u64,
     /// The member's last acknowledgement, and when it arrived.
@@ -74,13 +76,12 @@ pub(super) struct OutgoingFeed {
     backlog: VecDeque<SealedBatch>,
     /// The number of the first message in `backlog`.
     first: u64,
-    /// When the message before `first` was published.
-    dropped_at: Mono,
     charge: Charge,
     receivers: BTreeMap<NodeId, PeerProgress>,
     /// True if a member may have messages to be sent although its link has space.
     has_unsent: bool,
-    is_closed: bool,
+    /// True once the end is announced. A closed feed accepts no message.
+    pub(super) is_closed: bool,
     /// True during an upgrade from 0.6.0, whose nodes expect messages without numbers.
     pub(super) has_old_members: bool,
 }
@@ -94,11 +95,6 @@ impl OutgoingFeed {
         self.backlog.back().map_or(self.first, |batch| batch.numbers.end)
     }
 
-    /// Returns the index in the backlog of the first batch that ends after the message `number`.
-    fn index_of(&self, number: u64) -> usize {
-        self.backlog.partition_point(|batch| batch.numbers.end <= number)
-    }
-
     /// Returns true if the event loop must call [`OutgoingFeed::flush`].
     pub(super) fn needs_flush(&self) -> bool {
         self.open.count > 0 || self.has_unsent
@@ -106,15 +102,13 @@ impl OutgoingFeed {
 
     /// Appends `message`. The next [`OutgoingFeed::flush`] sends it, unless it fills its batch.
     pub(super) fn publish(&mut self, replica: &Replica, message: &Message) {
+        assert!(!self.is_closed, "no member would notice the loss of a message after the end");
         if other_members(replica).next().is_none() {
             // There is no member to send to, but a node that is about to join may already have
             // subscribers. Record a gap, so that such a node detects the missed message.
-            return self.skip(replica.now());
+            return self.skip();
         }
-        if self.is_closed {
-            self.forget_acks();
-        }
-        if self.open.push(message) || self.is_closed {
+        if self.open.push(message) {
             self.seal(replica);
         }
     }
@@ -137,16 +131,11 @@ impl OutgoingFeed {
 
     /// Records a message that was acknowledged to its publisher but is not sent. The gap in the
     /// numbers makes every member disconnect its subscribers, so earlier messages are dropped too.
-    pub(super) fn skip(&mut self, now: Mono) {
+    pub(super) fn skip(&mut self) {
         self.drop_while(|_, _| true);
         let unsent = std::mem::take(&mut self.open).count;
-        (self.first, self.dropped_at) = (self.first + unsent + 1, now);
-        self.forget_acks();
-    }
-
-    /// Makes [`OutgoingFeed::close`] wait for new acknowledgements, because messages were added
-    /// after the feed was closed.
-    fn forget_acks(&mut self) {
+        self.first += unsent + 1;
+        // If the feed is closed, the members must confirm its new end.
         self.receivers.values_mut().for_each(|receiver| receiver.last_ack = None);
     }
 
@@ -156,7 +145,7 @@ impl OutgoingFeed {
             && let Some(batch) = self.backlog.pop_front()
         {
             self.charge.set(self.charge.bytes() - batch.weight);
-            (self.first, self.dropped_at) = (batch.numbers.end, batch.at);
+            self.first = batch.numbers.end;
         }
     }
 
@@ -217,6 +206,9 @@ impl OutgoingFeed {
             _ => 0,
         };
         let receiver = self.receivers.entry(from).or_default();
+        if ack.feed == self.id {
+            receiver.confirmed = receiver.confirmed.max(unwanted);
+        }
         receiver.acked = receiver.acked.max(unwanted).max(self.first);
         receiver.sent = receiver.sent.max(receiver.acked);
         receiver.last_ack = Some((ack, now));
@@ -231,16 +223,12 @@ impl OutgoingFeed {
 
     fn send_position(&self, replica: &Replica, to: NodeId) {
         let receiver = self.receivers.get(&to);
-        let first = receiver.map_or(0, |it| it.acked).max(self.first);
-        let skipped = (first > self.first).then(|| self.index_of(first - 1));
-        let skipped = skipped.and_then(|index| self.backlog.get(index));
-        let age_ms = |at| millis(replica.now().since(at));
         let position = SenderPosition {
             feed: self.id,
-            first,
-            skipped_age_ms: age_ms(skipped.map_or(self.dropped_at, |batch| batch.at)),
+            first: receiver.map_or(0, |it| it.acked).max(self.first),
+            confirmed: receiver.map_or(0, |it| it.confirmed),
             sent: receiver.map_or(0, |it| it.sent),
-            restart_age_ms: self.restarted_at.map(age_ms),
+            restart_age_ms: self.restarted_at.map(|at| millis(replica.now().since(at))),
             end: self.is_closed.then(|| self.end()),
         };
         let detour = receiver.and_then(|it| it.detour(replica)).unwrap_or(0);

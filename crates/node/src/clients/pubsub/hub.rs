@@ -79,6 +79,8 @@ pub(super) struct State {
     out_of_sync: BTreeSet<NodeId>,
     pub(super) feed: OutgoingFeed,
     pub(super) sources: PeerFeeds,
+    /// True while the other members either receive this node's messages or notice their loss.
+    pub(super) is_heard: bool,
     /// The boot time at the last tick.
     pub(super) now: Mono,
     /// Set only in the root group: the handle through which this node's shard members reach this

@@ -184,7 +184,7 @@ impl Hub {
             }
         }
         if is_refused || lost > 0 {
-            self.drop_script_message(replica.now());
+            self.drop_script_message();
         }
     }
 }

@@ -42,8 +42,9 @@ pub(super) struct SenderPosition {
     pub(super) feed: u64,
     /// The sender will not send any message with a lower number.
     pub(super) first: u64,
-    /// The age of the message before `first`.
-    pub(super) skipped_age_ms: u64,
+    /// The receiver has acknowledged all messages with a lower number, possibly before its last
+    /// start.
+    pub(super) confirmed: u64,
     /// The sender had sent all messages with a lower number before it sent this position report.
     pub(super) sent: u64,
     /// The age of the feed, if an earlier process of the same member may have had another feed.
@@ -69,11 +70,11 @@ impl ControlMessage {
             Self::Position(SenderPosition {
                 feed,
                 first,
-                skipped_age_ms,
+                confirmed,
                 sent,
                 restart_age_ms,
                 end,
-            }) => [2, feed, first, skipped_age_ms, sent, optional(restart_age_ms), optional(end)],
+            }) => [2, feed, first, confirmed, sent, optional(restart_age_ms), optional(end)],
         };
         let mut out = Vec::new();
         numbers.into_iter().for_each(|number| put_varint(&mut out, number));
@@ -99,7 +100,7 @@ impl ControlMessage {
             2 => Ok(Self::Position(SenderPosition {
                 feed: reader.varint()?,
                 first: reader.varint()?,
-                skipped_age_ms: reader.varint()?,
+                confirmed: reader.varint()?,
                 sent: reader.varint()?,
                 restart_age_ms: reader.varint()?.checked_sub(1),
                 end: reader.varint()?.checked_sub(1),
@@ -144,7 +145,7 @@ mod tests {
         let ack = Ack { feed, next: 300, uptime_ms: 5, detour: 2, is_complete: true, request };
         let (restart_age_ms, end) = (None, Some(0));
         let position =
-            SenderPosition { feed, first: 1, skipped_age_ms: 9, sent: 4, restart_age_ms, end };
+            SenderPosition { feed, first: 1, confirmed: 9, sent: 4, restart_age_ms, end };
         for control in [ControlMessage::Ack(ack), ControlMessage::Position(position)] {
             assert_eq!(ControlMessage::decode(control.encode()), Ok(control));
         }

@@ -19,6 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESEND_INTERVAL: Duration = Duration::from_millis(200);
 /// A member that leaves the polls unanswered for this long may have died with unsent messages.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// How long new subscriptions wait for a starting node's first contact with the other members.
+const START_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Messages from `member` may be missing, for subscribers that connected no later than `until`.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +56,8 @@ impl PeerFeed {
 pub(super) struct PeerFeeds {
     all: BTreeMap<NodeId, PeerFeed>,
     started_at: Mono,
+    /// For how long this process has been a member. Only ticks count.
+    age: Duration,
     /// The time of the last tick at which some member was too old to number its messages. A
     /// member's restart before this time does not count as a loss of messages.
     pub(super) unnumbered_at: Mono,
@@ -62,6 +66,12 @@ pub(super) struct PeerFeeds {
 impl PeerFeeds {
     pub(super) fn new(now: Mono) -> Self {
         Self { started_at: now, ..Self::default() }
+    }
+
+    /// Implements [`quorate_api::Channels::is_starting`].
+    pub(super) fn is_starting(&self, replica: &Replica) -> bool {
+        let is_unknown = |member| self.all.get(&member).is_none_or(|source| source.feed == 0);
+        self.age < START_TIME_MAX && other_members(replica).any(is_unknown)
     }
 
     fn ack(&mut self, replica: &Replica, member: NodeId, request: AckRequest) {
@@ -125,8 +135,6 @@ impl PeerFeeds {
         if count > 0 {
             let source = self.all.entry(member).or_default();
             source.next += count;
-            // A transaction that was in progress can publish after the announced end.
-            source.end.take_if(|end| source.next > *end);
             (source.has_gap, source.silence) = (false, Duration::ZERO);
         }
         if is_full {
@@ -145,7 +153,7 @@ impl PeerFeeds {
         let now = replica.boottime();
         let ago = |age_ms| Mono(now.0.saturating_sub(Duration::from_millis(age_ms)));
         let source = self.all.entry(member).or_default();
-        let (mut until, is_first_contact) = (None, source.feed == 0);
+        let mut until = None;
         if position.feed != source.feed {
             until = match source.feed {
                 0 => position.restart_age_ms.map(ago).filter(|at| *at > self.unnumbered_at),
@@ -154,13 +162,12 @@ impl PeerFeeds {
             *source =
                 PeerFeed { feed: position.feed, detour: source.detour, ..PeerFeed::default() };
         }
-        if position.first > source.next {
-            source.next = position.first;
-            // Trust the reported age of the missed messages only at first contact, because a paused
-            // machine's clock stops. Afterwards, the gap affects all current subscribers.
-            until =
-                until.max(Some(ago(if is_first_contact { position.skipped_age_ms } else { 0 })));
+        // Only the messages that this node's previous process has acknowledged are known to precede
+        // all subscriptions. Their age proves nothing, because a paused machine's clock stops.
+        if position.first > source.next.max(position.confirmed) {
+            until = Some(now);
         }
+        source.next = source.next.max(position.first);
         source.end = position.end.or(source.end);
         (source.is_unanswered, source.silence) = (false, Duration::ZERO);
         if position.sent > source.next {
@@ -175,6 +182,8 @@ impl PeerFeeds {
     /// silent for too long.
     pub(super) fn on_tick(&mut self, replica: &Replica, has_subscribers: bool) -> Option<Gap> {
         let (now, mut gap) = (replica.now(), None);
+        self.age += replica.pace().tick;
+        let is_starting = self.age < START_TIME_MAX;
         for member in other_members(replica) {
             let source = self.all.entry(member).or_default();
             if has_subscribers && !source.is_complete() && source.silence < SILENCE_MAX {
@@ -185,7 +194,7 @@ impl PeerFeeds {
             let is_poll_due = source.requested_at.is_none_or(|at| now.since(at) >= POLL_INTERVAL);
             if source.has_gap {
                 self.request_resend(replica, member);
-            } else if has_subscribers && is_poll_due {
+            } else if (has_subscribers && is_poll_due) || (is_starting && source.feed == 0) {
                 self.poll(replica, member);
             } else if source.acked < source.next {
                 self.ack(replica, member, AckRequest::Nothing);

@@ -206,6 +206,11 @@ impl AddressBook {
         }
     }
 
+    /// True if `node` was removed so recently that this node still has links to it.
+    pub(crate) fn is_departing(&self, node: NodeId) -> bool {
+        self.departing.iter().any(|((departing, ..), _)| *departing == node)
+    }
+
     /// Permanently closes all peer connections.
     pub(crate) fn drop_links(&mut self) {
         if let Some(peers) = self.peers.take() {
