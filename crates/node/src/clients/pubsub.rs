@@ -89,7 +89,8 @@ impl Hub {
     /// Publishes a message from a Lua script of this node's client to the subscribers of all nodes.
     pub(crate) fn broadcast(&self, replica: &Replica, message: Message) {
         if let Some(root) = &self.0.borrow().root {
-            return root.enqueue(message);
+            // A shard publishes only for scripts whose outcome it has reported as unknown.
+            return drop(root.enqueue(message));
         }
         let response = self.send(message, &forwarder(replica));
         if matches!(response, PubSubReply::Now(Err(_))) {
@@ -171,7 +172,7 @@ impl Hub {
         let state = &mut *self.0.borrow_mut();
         let is_idle = state.published.is_empty()
             && !replica.has_unpublished()
-            && state.shard_handle.as_ref().is_none_or(RootHub::is_empty);
+            && state.shard_handle.as_ref().is_none_or(RootHub::close);
         is_idle && state.feed.close(replica)
     }
 

@@ -504,7 +504,10 @@ impl Client {
 fn publish_messages(routes: &Routes, response: &mut Response) {
     if !response.messages.is_empty() {
         let hub = routes.root.hub();
-        std::mem::take(&mut response.messages).into_iter().for_each(|message| hub.enqueue(message));
+        let mut messages = std::mem::take(&mut response.messages).into_iter();
+        if let Err(error) = messages.try_for_each(|message| hub.enqueue(message)) {
+            response.answer = Err(error);
+        }
     }
 }
 

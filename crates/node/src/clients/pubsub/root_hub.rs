@@ -10,9 +10,9 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-use quorate_api::Message;
 use quorate_api::buffers::{Account, Charge};
 use quorate_api::channels::PubSubReply;
+use quorate_api::{Error, Message};
 use quorate_replica::Replica;
 
 use super::delivery::{Publisher, later_reply, overloaded};
@@ -45,6 +45,8 @@ pub(super) struct RootHubState {
     charge: Charge,
     /// The number of messages that were dropped, for example because the queue was full.
     lost: usize,
+    /// True once the node is ending its messages. The queue then stays empty.
+    is_closed: bool,
     waker: Option<Waker>,
 }
 
@@ -74,9 +76,11 @@ impl RootHub {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        let shared = self.lock();
-        shared.messages.is_empty() && shared.lost == 0
+    /// Refuses all further messages, unless some are still queued. Returns true if it does.
+    pub(super) fn close(&self) -> bool {
+        let mut shared = self.lock();
+        shared.is_closed |= shared.messages.is_empty() && shared.lost == 0;
+        shared.is_closed
     }
 
     /// Reports that a shard member has lost a script's message. The root group's next iteration
@@ -87,17 +91,27 @@ impl RootHub {
 
     /// Queues a script's message for the root group's hub, which publishes it ahead of every later
     /// `PUBLISH` on this node. Drops the message and reports the loss if the queue is full.
-    pub fn enqueue(&self, message: Message) {
+    ///
+    /// # Errors
+    /// The node has announced its last message, so no subscriber would notice the loss. The script
+    /// must not be acknowledged.
+    pub fn enqueue(&self, message: Message) -> Result<(), Error> {
         let mut shared = self.lock();
+        if shared.is_closed {
+            return Err(Error::unknown(
+                "this node stopped before publishing the script's messages",
+            ));
+        }
         if !shared.push(message, None) {
             shared.lost += 1;
-            return;
+            return Ok(());
         }
         let waker = shared.waker.take();
         drop(shared);
         if let Some(waker) = waker {
             waker.wake();
         }
+        Ok(())
     }
 }
 
@@ -201,10 +215,21 @@ mod tests {
         let pool = Pool::with_limit(80 << 20);
         let hub = Hub::new(&pool).offer();
         let payload = bytes::Bytes::from(vec![0; (10 << 20) - 1024]);
-        (0..5).for_each(|_| hub.enqueue(message("c", payload.clone())));
+        (0..5).for_each(|_| hub.enqueue(message("c", payload.clone())).unwrap());
         let shared = hub.lock();
         assert_eq!((shared.messages.len(), shared.lost), (4, 1));
         assert_eq!(pool.used(), shared.messages.iter().map(|(it, _)| it.weight()).sum());
         assert_eq!(pool.take_refusals(), [SharedBufferKind::QueuedMessages]);
+    }
+
+    #[test]
+    fn the_queue_closes_only_when_empty_and_then_reports_each_message_as_unknown() {
+        let hub = Hub::new(&Pool::default()).offer();
+        hub.enqueue(message("c", "first")).unwrap();
+        assert!(!hub.close());
+        hub.lock().messages.clear();
+        assert!(hub.close());
+        assert!(matches!(hub.enqueue(message("c", "late")), Err(Error::Unknown { .. })));
+        assert!(hub.lock().messages.is_empty());
     }
 }

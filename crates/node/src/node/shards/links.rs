@@ -55,15 +55,13 @@ impl Node {
     pub async fn turns_away(&self, visitor: &RemoteRouter) {
         let admission = PeerAdmission(std::rc::Rc::downgrade(&self.driver));
         let mut changes = self.topology_changes();
-        while admission.listens_to(&visitor.info) && changes.changed().await.is_ok() {}
-        let lingering = self.with(|it| {
-            let is_gone = it.membership.is_gone(&it.replica, visitor.info.node);
+        let is_gone = || self.with(|it| it.membership.is_gone(&it.replica, visitor.info.node));
+        while admission.listens_to(&visitor.info) && !is_gone() && changes.changed().await.is_ok() {
+        }
+        if is_gone() {
             // Double the grace period, because the removed node learns of its removal slightly
             // later than this node.
-            is_gone.then(|| it.local.env.clock.sleep(2 * LINGER))
-        });
-        if let Some(lingering) = lingering {
-            lingering.await;
+            self.with(|it| it.local.env.clock.sleep(2 * LINGER)).await;
         }
     }
 
