@@ -11,6 +11,9 @@ use crate::work::{BackgroundJob, FetchJob, FetchResult, PrefetchRequest};
 pub struct RangeGrouping {
     /// The first byte of every key in these ranges. It must be below 255.
     pub space: u8,
+    /// The keys of a range whose next byte is at least this high form the range's *tail*. If a
+    /// range is too large for the cache, its tail is cached alone.
+    pub tail: u8,
 }
 
 impl RangeGrouping {
@@ -62,7 +65,7 @@ pub trait BackgroundOps {
         Ok(())
     }
 
-    /// True if the whole range of `key` is in memory: see [`BackgroundOps::group_keys`].
+    /// True if the range of `key` is in memory from `key` on: see [`BackgroundOps::group_keys`].
     fn has_range_of(&self, _key: &[u8]) -> bool {
         false
     }

@@ -80,4 +80,5 @@ pub use system::housekeep::CleanupResult;
 pub use system::staging::{StagedRequest, staged_object};
 pub use system::watch::WatchRef;
 pub use system::{functions, scripts};
+pub use types::sorted_set::FenceGrowth;
 pub use versioned::VERSIONED_KEYS;

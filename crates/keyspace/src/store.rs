@@ -111,7 +111,7 @@ impl Store {
     /// Loads the system records; an engine without any starts a fresh keyspace.
     pub(crate) fn open(mut engine: Box<dyn Engine>) -> Result<Self, EngineError> {
         if let Some(background) = engine.background_mut() {
-            background.group_keys(RangeGrouping { space: space::SUB })?;
+            background.group_keys(RangeGrouping { space: space::SUB, tail: space::SUMMARY_TAG })?;
         }
         let stored = engine.get(system_space::state_key().as_slice())?;
         let fresh = stored.is_none();

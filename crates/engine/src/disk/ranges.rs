@@ -3,7 +3,8 @@
 //! one collection.
 //!
 //! A new range is cached from its first record. An existing range is loaded on another thread once
-//! its cache misses have cost about as much as loading it would.
+//! its cache misses have cost about as much as loading it would. Of a range that is too large, only
+//! the [tail](RangeGrouping::tail) is cached.
 //!
 //! Invariant: a cached range contains exactly the current records. Every put and delete updates the
 //! cache. Changes that arrive during a load are buffered, and applied when the load completes.
@@ -48,6 +49,8 @@ const VISITED_KEY_BYTES: usize = 64;
 /// The records of one range.
 #[derive(Debug, Default)]
 pub(super) struct CachedRange {
+    /// Set if only the range's tail is cached: the lowest byte that follows the prefix of its keys.
+    tail: Option<u8>,
     records: BTreeMap<RangeKey, Bytes>,
     bytes: u64,
     /// The logical time of the range's last read, or 0 if it was never read.
@@ -59,8 +62,33 @@ fn weight(key: &[u8], value: &[u8]) -> u64 {
 }
 
 impl CachedRange {
-    /// Sets or removes a record.
+    /// Reads the records from `from` to `to`, or returns `None` if they exceed `bytes_max`.
+    fn load(
+        mut self,
+        state: &dyn Reader,
+        (from, to): (&[u8], &[u8]),
+        bytes_max: u64,
+    ) -> Result<Option<Self>, EngineError> {
+        state.visit(from, to, &mut |key, value| {
+            let is_short = value.len() < COPIED_BYTES;
+            let value = if is_short { Bytes::copy_from_slice(value) } else { value.to_bytes() };
+            self.change(key, Some(value));
+            if self.bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok((self.bytes <= bytes_max).then_some(self))
+    }
+
+    /// True if the cached part of the range includes `key`, and therefore all later keys.
+    #[inline]
+    fn covers(&self, key: &[u8]) -> bool {
+        self.tail.is_none_or(|tail| key.get(RangeGrouping::PREFIX_BYTES) >= Some(&tail))
+    }
+
+    /// Sets or removes a record, unless it precedes the cached part of the range.
     fn change(&mut self, key: &[u8], value: Option<Bytes>) {
+        if !self.covers(key) {
+            return;
+        }
         self.bytes += value.as_ref().map_or(0, |value| weight(key, value));
         let old = match value {
             Some(value) => self.records.insert(RangeKey::new(key), value),
@@ -114,7 +142,7 @@ pub(super) struct RangeLoadJob {
     wanted: Vec<(u64, u64)>,
 }
 
-/// The ranges of a [`RangeLoadJob`] that were small enough.
+/// The ranges of a [`RangeLoadJob`] that were small enough, or their tails.
 pub(super) type LoadedRanges = Vec<(u64, CachedRange)>;
 
 impl RangeLoadJob {
@@ -122,18 +150,14 @@ impl RangeLoadJob {
     pub(super) fn run(&self, state: &dyn Reader) -> Result<LoadedRanges, EngineError> {
         let mut loaded = Vec::new();
         for &(number, bytes_max) in &self.wanted {
-            let (mut range, (from, to)) = (CachedRange::default(), self.grouping.range(number));
-            state.visit(&from, &to, &mut |key, value| {
-                let is_short = value.len() < COPIED_BYTES;
-                let value = if is_short { Bytes::copy_from_slice(value) } else { value.to_bytes() };
-                range.change(key, Some(value));
-                if range.bytes > bytes_max {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                }
-            })?;
-            loaded.extend((range.bytes <= bytes_max).then_some((number, range)));
+            let (mut from, to) = self.grouping.range(number);
+            let mut range = CachedRange::default().load(state, (&from, &to), bytes_max)?;
+            if range.is_none() {
+                from.push(self.grouping.tail);
+                let tail = CachedRange { tail: Some(self.grouping.tail), ..CachedRange::default() };
+                range = tail.load(state, (&from, &to), bytes_max)?;
+            }
+            loaded.extend(range.map(|range| (number, range)));
         }
         Ok(loaded)
     }
@@ -212,7 +236,7 @@ impl RangeCache {
         if self.last < Some(number) {
             return Some(&self.empty);
         }
-        let range = self.ranges.get(&number)?;
+        let range = self.ranges.get(&number).filter(|range| range.covers(key))?;
         self.reads.set(self.reads.get() + 1);
         range.read_at.set(self.reads.get());
         Some(range)
@@ -226,9 +250,10 @@ impl RangeCache {
     /// Counts a cache miss: a lookup of `key`, or a scan from `key` on, had to read the disk.
     /// Enough misses schedule a load of the range.
     pub(super) fn miss(&self, key: &[u8]) {
-        let Some(number) = self
-            .number_of(key)
-            .filter(|it| self.last >= Some(*it) && !self.ranges.contains_key(it))
+        let is_cached = |number| self.ranges.get(number).is_some_and(|range| range.covers(key));
+        let number = self.number_of(key);
+        let Some(number) =
+            number.as_ref().filter(|it| self.last >= Some(**it) && !is_cached(it)).copied()
         else {
             return;
         };
@@ -250,18 +275,18 @@ impl RangeCache {
 
     /// Sets `key` to what `value` returns, or removes it if that is `None`.
     #[inline]
-    pub(super) fn change(&mut self, key: &[u8], value: impl FnOnce() -> Option<Bytes>) {
+    pub(super) fn change(&mut self, key: &[u8], value: impl Fn() -> Option<Bytes>) {
         if let Some(number) = self.number_of(key) {
             self.change_in(number, key, value);
         }
     }
 
-    fn change_in(&mut self, number: u64, key: &[u8], value: impl FnOnce() -> Option<Bytes>) {
+    fn change_in(&mut self, number: u64, key: &[u8], value: impl Fn() -> Option<Bytes>) {
         if self.last < Some(number) {
             self.last = Some(number);
             self.insert(number, CachedRange::default());
         }
-        if let Some(range) = self.ranges.get_mut(&number) {
+        if let Some(range) = self.ranges.get_mut(&number).filter(|range| range.covers(key)) {
             let before = range.bytes;
             range.change(key, value());
             self.bytes = self.bytes - before + range.bytes;
@@ -269,7 +294,9 @@ impl RangeCache {
                 self.drop_range(number);
             }
             self.make_space();
-        } else if let Some(loading) = &mut self.loading
+        }
+        // The whole range may be loading while its tail is cached.
+        if let Some(loading) = &mut self.loading
             && let Some(changes) = loading.get_mut(&number)
         {
             let value = value();
@@ -297,15 +324,26 @@ impl RangeCache {
 
     fn insert(&mut self, number: u64, range: CachedRange) {
         self.bytes += range.bytes + RANGE_BYTES;
-        self.missed.get_mut().remove(&number);
-        self.ranges.insert(number, range);
+        // The misses before a tail continue to count towards loading the whole range.
+        if range.tail.is_none() {
+            self.missed.get_mut().remove(&number);
+        }
+        if let Some(replaced) = self.ranges.insert(number, range) {
+            self.free(replaced);
+        }
     }
 
     fn drop_range(&mut self, number: u64) {
         if let Some(range) = self.ranges.remove(&number) {
-            self.bytes -= range.bytes + RANGE_BYTES;
-            self.dropped.extend((!range.records.is_empty()).then_some(range));
+            // Start the count again, or the tail of an oversized range would never return.
+            self.missed.get_mut().remove(&number);
+            self.free(range);
         }
+    }
+
+    fn free(&mut self, range: CachedRange) {
+        self.bytes -= range.bytes + RANGE_BYTES;
+        self.dropped.extend((!range.records.is_empty()).then_some(range));
     }
 
     /// Evicts ranges if the cache exceeds its size.
@@ -340,7 +378,7 @@ impl RangeCache {
     /// follow.
     pub(super) fn begin_load(&mut self) -> Option<RangeLoadJob> {
         let (grouping, due) = (self.grouping?, self.due.get_mut());
-        due.retain(|(number, _)| !self.ranges.contains_key(number));
+        due.retain(|(number, _)| self.ranges.get(number).is_none_or(|range| range.tail.is_some()));
         if due.is_empty() || self.loading.is_some() {
             return None;
         }
@@ -360,7 +398,8 @@ impl RangeCache {
         let mut loading = self.loading.take().unwrap_or_default();
         self.loading_bytes = 0;
         for (number, mut range) in loaded {
-            match loading.remove(&number).filter(|_| !self.ranges.contains_key(&number)) {
+            let is_whole = self.ranges.get(&number).is_some_and(|cached| cached.tail.is_none());
+            match loading.remove(&number).filter(|_| !is_whole) {
                 Some(changes) => {
                     changes.into_iter().for_each(|(key, value)| range.change(&key, value));
                     range.read_at.set(self.reads.get() + 1);

@@ -14,6 +14,7 @@ use crate::layout::database::Databases;
 use crate::layout::{space, system_space};
 use crate::store::tombstones;
 use crate::system::staging;
+use crate::types::sorted_set;
 use crate::types::string::set;
 use crate::versioned;
 
@@ -123,6 +124,18 @@ pub fn reads_elements(command: Id) -> bool {
         F::String | F::Bitmap | F::Hyperloglog | F::Generic | F::Scripting | F::Internal => false,
         F::Json | F::Transaction | F::PubSub | F::Connection | F::Server => false,
     }
+}
+
+/// For a write to a hash, set or sorted set that reads only the elements that it names, returns
+/// their names.
+pub(crate) fn named_elements(command: Id, args: Args<'_>) -> Option<impl Iterator<Item = &[u8]>> {
+    let (first, step) = match command {
+        Id::Hdel | Id::Sadd | Id::Srem | Id::Zrem => (2, 1),
+        Id::Hset | Id::Hmset | Id::Hsetnx | Id::Hincrby | Id::Hincrbyfloat => (2, 2),
+        Id::Zadd | Id::Zincrby => (sorted_set::first_score(command, args)?.0 + 1, 2),
+        _ => return None,
+    };
+    Some(args.iter_from(first).step_by(step))
 }
 
 /// True for a read that needs no record besides those of the keys that it names.

@@ -1,5 +1,7 @@
 //! Determines which records are only on disk, and loads them into memory before commands need them.
 
+use quorate_api::Kind;
+use quorate_api::command::{Family, spec};
 use quorate_api::key_events::Class;
 use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, FetchJob, PrefetchRequest};
@@ -9,6 +11,12 @@ use crate::commands::read_set::{self, RecordAccess};
 use crate::keyspace::frozen::FetchedRecords;
 use crate::layout::record::Record;
 use crate::layout::space;
+use crate::types::dictionary::CollectionMeta;
+use crate::types::sorted_set::FenceGrowth;
+
+/// The fewest elements of a collection whose elements are prefetched. A smaller collection fills
+/// few blocks, and they stay in the cache while it is in use.
+const COLD_ELEMENTS_MIN: u64 = 8192;
 
 impl Keyspace {
     /// True if a record may be only on disk. The event loop then has to prefetch the records that
@@ -28,15 +36,52 @@ impl Keyspace {
         }
     }
 
-    /// Returns the number of element records of a collection that is not entirely in memory. `need`
-    /// is the prefetch of the collection's key. Returns 0 for any other key, and if the key's own
-    /// record is not in memory.
-    pub fn cold_element_records(&self, need: &PrefetchRequest) -> u64 {
-        let Some(record) = self.decoded_in_memory(&need.key) else { return 0 };
+    /// True if `need` is the prefetch of a key whose record is in memory, and describes a very
+    /// large collection that is not.
+    pub fn is_cold_collection(&self, need: &PrefetchRequest) -> bool {
+        self.decoded_in_memory(&need.key).is_some_and(|record| self.has_cold_elements(&record))
+    }
+
+    fn has_cold_elements(&self, record: &Record<'_>) -> bool {
         let known = record.brief().object().zip(self.engine().background());
-        let is_cold =
-            known.is_some_and(|(object, it)| !it.has_range_of(space::sub(object, b"").as_slice()));
-        if is_cold { record.elements_in_records() } else { 0 }
+        record.elements_in_records() >= COLD_ELEMENTS_MIN
+            && known
+                .is_some_and(|(object, it)| !it.has_range_of(space::sub(object, b"").as_slice()))
+    }
+
+    /// Adds the records of the elements that `access` names in a
+    /// [cold collection](Keyspace::is_cold_collection) to `needs`.
+    pub fn add_element_needs(&self, access: &RecordAccess<'_>, needs: &mut Vec<PrefetchRequest>) {
+        if let RecordAccess::Key { db, command, args, at } = *access
+            && let Some(names) = read_set::named_elements(command, args)
+            && let Some(record) = self.record_in_memory(db, args.at(at))
+            && self.has_cold_elements(&record)
+            && let Ok(collection) = CollectionMeta::decode(record.payload())
+        {
+            needs.extend(names.map(|name| collection.key(name).as_slice().to_vec().into()));
+        }
+    }
+
+    /// True if `access` may read records of a [cold collection](Keyspace::is_cold_collection) that
+    /// [`Keyspace::add_element_needs`] does not name. Only a dry run can bring those into memory.
+    /// Pass the same `growth` for all accesses of an entry.
+    pub fn reads_unnamed_elements(
+        &self,
+        access: &RecordAccess<'_>,
+        growth: &mut FenceGrowth,
+    ) -> bool {
+        let RecordAccess::Key { db, command, args, at } = *access else { return false };
+        let record = self.record_in_memory(db, args.at(at));
+        let Some(record) = record.filter(|it| self.has_cold_elements(it)) else { return false };
+        if read_set::named_elements(command, args).is_none() {
+            return read_set::reads_elements(command);
+        }
+        if record.kind() != Kind::Zset || spec(command).family != Family::SortedSet {
+            return record.head().fields_expire_ms.is_some();
+        }
+        CollectionMeta::decode(record.payload())
+            .and_then(|set| growth.may_divide(self.engine().resident(), &set, (command, args)))
+            .unwrap_or(true)
     }
 
     fn decoded_in_memory(&self, meta: &[u8]) -> Option<Record<'_>> {

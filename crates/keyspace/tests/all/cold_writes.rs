@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate_api::{OwnedArgs, Spec, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, PrefetchRequest};
-use quorate_keyspace::{EntryContext, Keyspace, RecordAccess, leaves_keys_known};
+use quorate_keyspace::{EntryContext, FenceGrowth, Keyspace, RecordAccess, leaves_keys_known};
 
 /// A cache that holds hardly any records, but can remember for a few hundred keys that their
 /// records can be replaced without being read (`Engine::mark_plain`).
@@ -289,6 +289,63 @@ fn a_write_that_reads_its_record_has_it_prefetched() {
         }
         apply(&mut keyspace, words);
         assert_eq!(keyspace.engine().stats().waited_reads, before, "{words:?}");
+    }
+}
+
+/// Applies the write `line` to the key in its first argument, after prefetching like a node.
+/// Returns true if the node would have needed a dry run, and otherwise checks that nothing blocks.
+fn apply_prefetched(keyspace: &mut Keyspace, line: &str) -> bool {
+    let words = Vec::from_iter(line.split(' '));
+    let (spec, args) = parsed(&words);
+    let access = RecordAccess::Key { db: 0, command: spec.id, args: args.as_args(), at: 1 };
+    let mut needs = needs(keyspace, &words);
+    for _ in 0..2 {
+        while let Some(fetch) = keyspace.fetch(&needs) {
+            assert!(keyspace.hold(fetch.run().into()).unwrap());
+        }
+        keyspace.add_element_needs(&access, &mut needs);
+    }
+    let needs_dry_run = keyspace.reads_unnamed_elements(&access, &mut FenceGrowth::default());
+    let before = keyspace.engine().stats().waited_reads;
+    apply(keyspace, &words);
+    keyspace.release();
+    assert!(needs_dry_run || keyspace.engine().stats().waited_reads == before, "{line}");
+    needs_dry_run
+}
+
+#[test]
+fn a_write_to_named_elements_of_a_cold_collection_rarely_needs_a_dry_run() {
+    const ELEMENTS: u64 = 9000;
+    let dir = tempfile::tempdir().unwrap();
+    let options = DiskOptions { cache_bytes: 256 * 1024, ..SMALL };
+    let mut disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
+    disk.seal(b"").unwrap();
+    let mut keyspace = Keyspace::open(Box::new(ThreadedEngine::inline(disk))).unwrap();
+    for n in (0..ELEMENTS).map(|n| n.to_string()) {
+        apply(&mut keyspace, &["ZADD", "z", &n, &n]);
+        apply(&mut keyspace, &["HSET", "h", &n, &n]);
+        apply(&mut keyspace, &["SADD", "s", &n]);
+    }
+    let mut dry_runs = 0;
+    for step in 0..1500 {
+        let [one, two] = [step * 7919 % (2 * ELEMENTS), step * 104_729 % ELEMENTS];
+        // The highest scores fill the last stretch until it is divided.
+        for line in [
+            format!("ZADD z CH {} new{step} {two} {one}", 2 * ELEMENTS + step),
+            format!("ZINCRBY z {one} {two}"),
+            format!("ZREM z {one}"),
+            format!("HSET h {one} 1 {two} 2"),
+            format!("HINCRBY h {} 1", one + 1),
+            format!("HDEL h {}", two + 1),
+            format!("SADD s {one}"),
+            format!("SREM s {two}"),
+        ] {
+            dry_runs += u32::from(apply_prefetched(&mut keyspace, &line));
+        }
+    }
+    assert!((2..30).contains(&dry_runs), "{dry_runs}");
+    for line in ["ZPOPMIN z", "SPOP s", "HEXPIRE h 100 FIELDS 1 2", "HSET h 2 v"] {
+        assert!(apply_prefetched(&mut keyspace, line), "{line}");
     }
 }
 

@@ -3,7 +3,9 @@
 use super::*;
 use crate::work::BackgroundJob;
 
-const GROUPING: RangeGrouping = RangeGrouping { space: 3 };
+const GROUPING: RangeGrouping = RangeGrouping { space: 3, tail: 2 };
+/// The elements from this one on form the tail of their range.
+const TAIL: u64 = 2 << 56;
 const OPTIONS: DiskOptions = DiskOptions { cache_bytes: 2 * 1024 * 1024, ..SMALL };
 
 fn key(number: u64, element: u64) -> Vec<u8> {
@@ -70,6 +72,26 @@ fn larger_key_ranges_are_cached_after_more_misses_and_oversized_ranges_never() {
 }
 
 #[test]
+fn the_tail_of_an_oversized_range_is_cached_alone_and_returns_after_it_was_dropped() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = restarted(dir.path(), &[1000]);
+    add(&mut *engine, 1, TAIL..TAIL + 10);
+    let tail_size = |engine: &dyn Engine| {
+        engine.resident().count(&key(1, TAIL), &GROUPING.range(1).1, &mut || Ok(())).ok()
+    };
+    for _ in 0..2 {
+        assert_eq!(tail_size(&*engine), None);
+        for _ in 0..200 {
+            work(&mut *engine);
+            assert_eq!(resident_size(&*engine, 1), None);
+        }
+        assert_eq!(tail_size(&*engine), Some(10));
+        engine.edit(&key(1, 0), &mut |value| value.clear()).unwrap();
+        engine.write(engine.applied() + 1).unwrap();
+    }
+}
+
+#[test]
 fn unread_ranges_evict_no_range_in_use_and_stay_within_the_cache_limit() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = restarted(dir.path(), &[1]);
@@ -85,18 +107,20 @@ fn unread_ranges_evict_no_range_in_use_and_stay_within_the_cache_limit() {
 #[test]
 fn cached_ranges_match_uncached_reads_across_random_writes_flushes_and_rollbacks() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = restarted(dir.path(), &[200; 24]);
-    let (mut late, mut served) = (Vec::<BackgroundJob>::new(), 0);
+    // Of the larger ranges, the tail is cached first, or only the tail.
+    let mut engine = restarted(dir.path(), [[200, 200, 200, 600, 1200]; 5].as_flattened());
+    let (mut late, mut served, mut tails) = (Vec::<BackgroundJob>::new(), 0, 0);
     for step in 0..3000_u64 {
         let roll = |what: u64, below: u64| {
             xxhash_rust::xxh3::xxh3_64_with_seed(&step.to_le_bytes(), what) % below
         };
+        let element = |what| roll(what, 300) + TAIL * u64::from(roll(what + 100, 4) == 0);
         // The range numbers include 255. That range's upper bound is shorter than the prefix of a
         // range's keys, because the last byte overflows.
         let number = [1 + roll(0, 24), 250 + roll(0, 1 + step / 300)][usize::from(roll(1, 3) == 0)];
         assert!(engine.set_savepoint());
         for change in 10..10 + roll(2, 8) {
-            let key = key(number, roll(change, 300));
+            let key = key(number, element(change));
             match roll(change + 10, 200) {
                 0 => engine.edit(&key, &mut |value| value.extend_from_slice(b"+")).unwrap(),
                 1..80 => engine.delete(&key).unwrap(),
@@ -117,9 +141,11 @@ fn cached_ranges_match_uncached_reads_across_random_writes_flushes_and_rollbacks
             engine.background_mut().unwrap().settle().unwrap();
         }
         late.extend(std::iter::from_fn(|| engine.background_mut().unwrap().take_work()));
-        served += u64::from(engine.background().unwrap().has_range_of(&key(number, 0)));
+        let is_cached = |element| engine.background().unwrap().has_range_of(&key(number, element));
+        served += u64::from(is_cached(0));
+        tails += u64::from(is_cached(TAIL) && !is_cached(0));
         let (whole, view) = (GROUPING.range(number), engine.view());
-        let part = (key(number, roll(6, 300)), key(number + roll(8, 20) / 19, roll(7, 300)));
+        let part = (key(number, element(6)), key(number + roll(8, 20) / 19, element(7)));
         for ((from, to), way) in [(whole, Direction::Up), (part, Direction::Back)] {
             let [found, expected] = [&*engine as &dyn Reader, &*view].map(|reader| {
                 let mut all = Vec::new();
@@ -136,4 +162,5 @@ fn cached_ranges_match_uncached_reads_across_random_writes_flushes_and_rollbacks
         }
     }
     assert!((500..2900).contains(&served), "both ways must be used: {served}");
+    assert!(tails > 100, "{tails}");
 }

@@ -148,6 +148,12 @@ pub(crate) fn adds_one(id: Id, args: Args<'_>) -> bool {
     })
 }
 
+/// For a valid ZADD or ZINCRBY, returns the index of the first score, and whether the command adds
+/// the scores to the members' current scores.
+pub(crate) fn first_score(id: Id, args: Args<'_>) -> Option<(usize, bool)> {
+    AddOptions::parse(args, id == Id::Zincrby).ok().map(|(options, at)| (at, options.increments))
+}
+
 /// ZREM key member [member ...].
 pub(super) fn zrem(on: &mut WriteContext<'_>, args: Args<'_>) -> CommandResult {
     let mut set = ZsetEditor::open(on, args.at(1))?;

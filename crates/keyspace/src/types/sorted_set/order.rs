@@ -32,6 +32,7 @@ use crate::types::dictionary::CollectionMeta;
 const MEMBERS: u8 = 1;
 /// The tag of the fences of level 0. Each higher level uses the next tag.
 const FENCES: u8 = 2;
+const _: () = assert!(FENCES == space::SUMMARY_TAG);
 /// The number of bytes before the index position in a record's key.
 const HEAD_BYTES: usize = 10;
 

@@ -1,9 +1,10 @@
 //! Loads the records that an entry will read before the entry is applied, so that the event loop
 //! does not block on the disk.
 //!
-//! The entry's arguments identify most of these records. The records that housekeeping reads and
-//! the elements of large collections depend on the data, so a dry run on a worker thread finds
-//! them. The dry run does not affect results: a record that it misses only causes a blocking read.
+//! The entry's arguments identify most of these records, including the elements that a command
+//! names. The records that housekeeping or a pop reads depend on the data, so a dry run on a worker
+//! thread finds them. The dry run does not affect results: a record that it misses only causes a
+//! blocking read.
 
 mod seen_keys;
 
@@ -11,7 +12,9 @@ use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{CommittedEntry, EntryBody, Index};
 use quorate_engine::{FetchJob, PrefetchRequest};
-use quorate_keyspace::{EntryContext, FetchedRecords, Keyspace, RecordAccess, reads_elements};
+use quorate_keyspace::{
+    EntryContext, FenceGrowth, FetchedRecords, Keyspace, RecordAccess, reads_elements,
+};
 
 use self::seen_keys::SeenKeys;
 use crate::commands::apply::queue::ApplyQueue;
@@ -26,10 +29,6 @@ use crate::state::placed::BatchReads;
 
 /// The maximum number of records that one job fetches.
 const FETCHED_MAX: usize = 64;
-/// The fewest elements of a collection for which the entry is first executed in a dry run to find
-/// its records, which doubles the work. A smaller collection fills few blocks, and they stay in the
-/// cache while it is in use.
-const ELEMENTS_MIN: u64 = 8192;
 
 /// The records that an entry reads.
 #[derive(Default)]
@@ -41,6 +40,9 @@ pub(super) struct ReadSet {
     housekeep: Option<CleanupParams>,
     /// The indexes in `needs` of the keys whose elements the entry may read.
     collections: Vec<usize>,
+    /// Whether one of `collections` is very large and not in memory. `None` until the records of
+    /// the keys are in memory.
+    has_cold_elements: Option<bool>,
     /// The entry has commands on versioned (etcd) keys, which may read records not in `needs`.
     has_versioned: bool,
     /// How many jobs are fetching the entry's records.
@@ -77,19 +79,40 @@ impl ReadSet {
         }
     }
 
-    /// True when the entry reads elements of a very large collection that is not in memory, or
-    /// searches versioned keys. The records of its keys must be in memory.
-    fn needs_dry_run(&self, keyspace: &Keyspace, entry: &[u8]) -> bool {
+    /// Adds the elements that the entry names in very large collections that are not in memory.
+    /// The records of its keys must be in memory. Returns true if `needs` has grown, which happens
+    /// at most once.
+    fn add_elements(&mut self, keyspace: &Keyspace, entry: &CommittedEntry) -> bool {
+        let (EntryBody::Normal(bytes), None) = (&entry.body, self.has_cold_elements) else {
+            return false;
+        };
         let mut collections = self.collections.iter().filter_map(|at| self.needs.get(*at));
-        let mut searches = false;
-        if self.has_versioned {
+        let is_cold = collections.any(|need| keyspace.is_cold_collection(need));
+        self.has_cold_elements = Some(is_cold);
+        let before = self.needs.len();
+        if is_cold {
+            accesses_of(bytes, &[], &mut |it| keyspace.add_element_needs(&it, &mut self.needs));
+        }
+        self.needs.len() > before
+    }
+
+    /// True when the entry reads elements or versioned keys that it does not name, and that may be
+    /// on the disk. All of `needs` must be in memory.
+    fn needs_dry_run(&self, keyspace: &Keyspace, entry: &[u8]) -> bool {
+        let (has_cold_elements, mut searches) = (self.has_cold_elements == Some(true), false);
+        if self.has_versioned || has_cold_elements {
+            let growth = &mut FenceGrowth::default();
             accesses_of(entry, &[], &mut |access| {
-                if let RecordAccess::Internal { command, args } = access {
-                    searches = searches || keyspace.reads_unnamed_records(command, args);
-                }
+                searches = searches
+                    || match access {
+                        RecordAccess::Internal { command, args } => {
+                            keyspace.reads_unnamed_records(command, args)
+                        }
+                        _ => has_cold_elements && keyspace.reads_unnamed_elements(&access, growth),
+                    };
             });
         }
-        searches || collections.any(|need| keyspace.cold_element_records(need) >= ELEMENTS_MIN)
+        searches
     }
 }
 
@@ -290,7 +313,12 @@ fn fetch_missing(
             (read_set.has_run, writes.in_flight.placed_in(on.node, index, entry.term));
         *read_set = ReadSet { has_run, ..read_set_of(on.keyspace(), bytes, &placed) };
     }
-    if let Some(fetch) = on.machine.keyspace_mut().fetch(&read_set.needs) {
+    let keyspace = on.machine.keyspace_mut();
+    let mut fetch = keyspace.fetch(&read_set.needs);
+    if fetch.is_none() && read_set.add_elements(keyspace, entry) {
+        fetch = keyspace.fetch(&read_set.needs);
+    }
+    if let Some(fetch) = fetch {
         on.read_elsewhere(move || {
             CommandJobResult::KeysRead(index, fetch.run().into(), PrefetchReason::Now)
         });
