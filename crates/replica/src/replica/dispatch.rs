@@ -386,8 +386,10 @@ impl Replica {
                 return refusal;
             }
         }
-        // `is_exceeded` is from the last tick, so check again: a FLUSHALL frees memory at once.
+        // `is_exceeded` is from the last tick, so check again: a FLUSHALL frees memory at once. A
+        // follower may not have applied that FLUSHALL yet, so it leaves the decision to the leader.
         if self.limit.is_exceeded
+            && self.is_current()
             && !may_repeat
             && spec.needs_free_space_for(args)
             && let Some(why) = memory_refusal(self, spec)

@@ -98,6 +98,17 @@ fn at_the_memory_limit_a_script_may_move_a_job_but_not_add_a_job() {
 }
 
 #[test]
+fn a_follower_accepts_a_write_as_soon_as_the_leader_has_acknowledged_a_deletion() {
+    let (mut sim, [leader, follower]) = limited(EngineKind::Memory);
+    fill(&mut sim);
+    sim.run_for(Duration::from_secs(1));
+    assert!(is_oom(&sim.ask(follower, &["SET", "k", "v"]).0));
+    sim.world.wire().set_distance(sim.host(leader), sim.host(follower), Duration::from_millis(20));
+    assert_eq!(sim.ask(leader, &["DEL", "filler0", "filler1", "filler2"]).0, Frame::Int(3));
+    assert_eq!(sim.ask(follower, &["SET", "k", "v"]).0, Frame::Simple("OK".into()));
+}
+
+#[test]
 fn scripts_that_delete_before_writing_may_exceed_maxmemory_by_a_bounded_amount() {
     let grow = "redis.call('RPOP', 'jobs') return redis.call('SETRANGE', KEYS[1], 499999, 'x')";
     for engine in ENGINES {
