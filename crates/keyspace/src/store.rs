@@ -42,6 +42,10 @@ use crate::store::event::KeyspaceEvent;
 use crate::store::long_hash::BlockSumCache;
 use crate::store::meter::{MeteredEngine, WorkMeter};
 
+/// From this tag on, a collection's records are usually few but read by every write, like the
+/// fences of a sorted set. The disk engine caches them even if the elements are too many.
+pub(crate) const SUMMARY_TAG: u8 = 2;
+
 /// A user key together with the engine key of its record.
 #[derive(Debug)]
 pub(crate) struct KeyLocation<'k> {
@@ -111,7 +115,7 @@ impl Store {
     /// Loads the system records; an engine without any starts a fresh keyspace.
     pub(crate) fn open(mut engine: Box<dyn Engine>) -> Result<Self, EngineError> {
         if let Some(background) = engine.background_mut() {
-            background.group_keys(RangeGrouping { space: space::SUB, tail: space::SUMMARY_TAG })?;
+            background.group_keys(RangeGrouping { space: space::SUB, tail: SUMMARY_TAG })?;
         }
         let stored = engine.get(system_space::state_key().as_slice())?;
         let fresh = stored.is_none();

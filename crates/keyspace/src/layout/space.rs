@@ -23,9 +23,6 @@ pub(crate) const SYSTEM: u8 = 0x01;
 pub(crate) const META: u8 = 0x02;
 /// Elements of collections.
 pub(crate) const SUB: u8 = 0x03;
-/// From this tag on, a collection's records are usually few but read by every write, like the
-/// fences of a sorted set. The disk engine caches them even if the elements are too many.
-pub(crate) const SUMMARY_TAG: u8 = 2;
 /// The keys of a database by hash slot and hash.
 pub(crate) const SLOT: u8 = 0x04;
 /// The keys with an expiry by time.

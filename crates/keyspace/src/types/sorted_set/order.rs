@@ -26,13 +26,14 @@ use quorate_engine::{EngineError, FoundValue, Reader};
 use super::score;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
+use crate::store::SUMMARY_TAG;
 use crate::types::dictionary::CollectionMeta;
 
 /// The tag of the score index records, among all records of a sorted set.
 const MEMBERS: u8 = 1;
 /// The tag of the fences of level 0. Each higher level uses the next tag.
 const FENCES: u8 = 2;
-const _: () = assert!(FENCES == space::SUMMARY_TAG);
+const _: () = assert!(FENCES == SUMMARY_TAG);
 /// The number of bytes before the index position in a record's key.
 const HEAD_BYTES: usize = 10;
 
