@@ -87,5 +87,5 @@ fn requests_during_a_change_of_leaders_succeed() {
         }
         assert!(frame == ok() || follows && honest, "seed {seed}: {frame:?} after {took:?}");
     }
-    assert!(split.len() <= 14, "split votes should be rare: seeds {split:?}");
+    assert!(split.len() <= 7, "split votes should be rare: seeds {split:?}");
 }
