@@ -123,6 +123,7 @@ pub(crate) async fn serve(
         tasks.spawn(match request {
             StoreRequest::Run(task) => task(local.clone()),
             StoreRequest::Publish(message, timeout, answer) => {
+                // Publish outside the spawned task, so that one caller's messages stay in order.
                 match publish(api, &waiting_messages, message) {
                     PubSubReply::Now(result) => {
                         send_subscriber_count(answer, result);

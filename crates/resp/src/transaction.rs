@@ -70,8 +70,8 @@ impl QueuedTransaction {
     }
 
     /// Decides whether the transaction's messages go through the log. They do if the transaction
-    /// contains scripts, so that all its messages stay in order, and unless the node `is_heard`
-    /// (see [`quorate_api::Channels::is_heard`]).
+    /// contains scripts, so that all its messages stay in order. They also do if
+    /// [`is_heard`](quorate_api::Channels::is_heard) returns false.
     pub(crate) fn choose_message_path(&mut self, is_heard: impl FnOnce() -> bool) {
         let is_script = |id| matches!(id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall);
         self.logs_messages =

@@ -6,8 +6,8 @@
 //! its cache misses have cost about as much as loading it would. Of a range that is too large, only
 //! the [tail](RangeGrouping::tail) is cached.
 //!
-//! Invariant: a cached range contains exactly the current records. Every put and delete updates the
-//! cache. Changes that arrive during a load are buffered, and applied when the load completes.
+//! Invariant: a cached range or tail contains exactly the current records. Every put and delete
+//! updates the cache. Changes that arrive during a load are buffered, and applied at its end.
 
 mod key;
 

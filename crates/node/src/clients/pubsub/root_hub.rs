@@ -45,7 +45,7 @@ pub(super) struct RootHubState {
     charge: Charge,
     /// The number of messages that were dropped, for example because the queue was full.
     lost: usize,
-    /// True once the node is ending its messages. The queue then stays empty.
+    /// True once the node publishes no more messages. The queue then stays empty.
     is_closed: bool,
     waker: Option<Waker>,
 }
@@ -76,7 +76,7 @@ impl RootHub {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Refuses all further messages, unless some are still queued. Returns true if it does.
+    /// Closes the queue to further messages if it is empty. Returns true if the queue is closed.
     pub(super) fn close(&self) -> bool {
         let mut shared = self.lock();
         shared.is_closed |= shared.messages.is_empty() && shared.lost == 0;
